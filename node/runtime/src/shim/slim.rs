@@ -13,14 +13,19 @@ const STACK_MARGIN: usize = 64 * 1024;
 /// Size of a page: the kernel rounds to it, and a wrong guess here gives back less.
 const PAGE: usize = 4096;
 
-/// Gives back what can be given back. Failures leave things as they are.
-pub(super) fn slim() {
+/// Gives the kernel what the allocator has free. It would keep most of that for ever.
+pub fn trim() {
     // SAFETY: it only releases memory that the allocator has free.
     #[cfg(target_env = "gnu")]
     #[expect(unsafe_code, reason = "malloc_trim has no safe form")]
     unsafe {
         libc::malloc_trim(0)
     };
+}
+
+/// Gives back what can be given back. Failures leave things as they are.
+pub(super) fn slim() {
+    trim();
     let mark = 0_u8;
     let frame = &raw const mark as usize;
     for line in fs::read_to_string("/proc/self/maps").unwrap_or_default().lines() {
