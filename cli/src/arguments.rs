@@ -6,9 +6,9 @@ use clap::{Parser, Subcommand};
 use cluster_client::{Failure, Host};
 
 use crate::commands::{
-    attach, backup, bench, commit, completions, config, context, cp, daemon, events, exec, image, init, join, join_token, leave, login,
-    logout, logs, network, node, port_forward, rebalance, recover, registry, rollout, secret, service, stack, stats, status, system, token,
-    top, uninstall, unlock, unlock_key, update, upgrade, volume, why,
+    attach, backup, bench, certificate, commit, completions, config, context, cp, daemon, events, exec, image, init, join, join_token,
+    leave, login, logout, logs, network, node, port_forward, rebalance, recover, registry, rollout, route, secret, service, stack, stats,
+    status, system, token, top, uninstall, unlock, unlock_key, update, upgrade, volume, why,
 };
 use crate::setup::Successor;
 use crate::target::{Said, environment};
@@ -118,6 +118,12 @@ pub(crate) enum Command {
     /// Networks: what containers reach each other through
     #[command(subcommand)]
     Network(network::Network),
+    /// See which requests of the world lead where
+    #[command(subcommand)]
+    Route(route::Route),
+    /// Certificates of routes, and whom they are ordered from
+    #[command(subcommand)]
+    Certificate(certificate::Certificate),
     /// Deploy the application of a compose file: all of it at once
     Deploy(stack::deploy::Deploy),
     /// Show what a deploy would change

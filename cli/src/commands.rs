@@ -4,6 +4,7 @@
 pub(crate) mod attach;
 pub(crate) mod backup;
 pub(crate) mod bench;
+pub(crate) mod certificate;
 pub(crate) mod commit;
 pub(crate) mod completions;
 pub(crate) mod config;
@@ -29,6 +30,7 @@ pub(crate) mod rebalance;
 pub(crate) mod recover;
 pub(crate) mod registry;
 pub(crate) mod rollout;
+pub(crate) mod route;
 pub(crate) mod secret;
 pub(crate) mod service;
 pub(crate) mod stack;

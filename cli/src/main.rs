@@ -24,6 +24,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use cluster_client::{Client, Exit, Failure};
+use cluster_daemon::router;
 use zeroizing_alloc::ZeroAlloc;
 
 use crate::arguments::{Arguments, Command};
@@ -40,6 +41,9 @@ fn main() -> ExitCode {
     // Before anything that makes a thread: the shim forks.
     if std::env::args_os().nth(1).is_some_and(|word| word == SHIM) {
         cluster_runtime::shim::shim_main();
+    }
+    if std::env::args_os().nth(1).is_some_and(|word| word == router::WORD) {
+        return router::main().map_or_else(|error| report(&error.into()), |()| ExitCode::SUCCESS);
     }
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
@@ -122,6 +126,8 @@ async fn talk(command: Command, client: &Client) -> Result<(), Failure> {
         Command::Commit(commit) => commit.run(client).await,
         Command::PortForward(forward) => forward.run(client).await,
         Command::Network(network) => network.run(client).await,
+        Command::Route(route) => route.run(client).await,
+        Command::Certificate(certificate) => certificate.run(client).await,
         Command::Deploy(deploy) => deploy.run(client).await,
         Command::Plan(plan) => plan.run(client).await,
         Command::Down(down) => down.run(client).await,

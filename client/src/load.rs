@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cluster_api::pb;
 
+use crate::route::{Readings, RouteKey, RouteLoad};
 use crate::{Client, Failure};
 
 /// Between the first two readings: long enough for a share of a processor, short enough not to be waited for.
@@ -89,6 +90,8 @@ pub struct Picture {
     pub nodes: Vec<(pb::UsageResponse, Load)>,
     /// The tasks that were asked for.
     pub tasks: Vec<TaskLoad>,
+    /// The requests of routes, when these were asked for.
+    pub routes: BTreeMap<RouteKey, RouteLoad>,
     /// What is to be said of the others.
     pub warnings: Vec<String>,
 }
@@ -99,15 +102,26 @@ pub struct Look<'a> {
     request: pb::UsageRequest,
     /// The last reading, by node and task.
     before: BTreeMap<String, pb::Counters>,
+    routes: Readings,
 }
 
 impl<'a> Look<'a> {
     /// Takes a first reading, and waits a moment.
     pub async fn begin(client: &'a Client, request: pb::UsageRequest) -> Result<Self, Failure> {
-        let mut look = Self { client, request, before: BTreeMap::new() };
+        let mut look = Self { client, request, before: BTreeMap::new(), routes: Readings::default() };
         look.next().await?;
-        tokio::time::sleep(FIRST).await;
+        tokio::time::sleep(if look.request.routes { 10 * FIRST } else { FIRST }).await;
         Ok(look)
+    }
+
+    /// One reading of what routers have counted for these services, or for all. Without a leader it has only a warning.
+    pub async fn at_routes(client: &'a Client, services: Vec<String>) -> Picture {
+        let request = pb::UsageRequest { routes: true, references: services, ..pb::UsageRequest::default() };
+        let read = Self { client, request, before: BTreeMap::new(), routes: Readings::default() }.next().await;
+        read.unwrap_or_else(|failure| Picture {
+            warnings: vec![format!("requests are not counted: {}", failure.what)],
+            ..Picture::default()
+        })
     }
 
     /// What is used since the last look.
@@ -119,6 +133,7 @@ impl<'a> Look<'a> {
                 picture.warnings.push(format!("{} {}: what is there is left out", answer.node_hostname, answer.silent));
                 continue;
             }
+            self.routes.add(&answer, &mut picture.routes);
             let node_memory = answer.capacity.unwrap_or_default().memory;
             for usage in std::mem::take(&mut answer.tasks) {
                 let load = self.load(&mut read, &usage.task, usage.counters);

@@ -7,6 +7,7 @@ use cluster_api::{FieldError, pb};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::model::{NetworkView, NodeView, ServiceView, TokenView};
+use crate::route::CertificateView;
 
 /// A kind of object that has names.
 pub trait Noun: TryFrom<Self::Message, Error = FieldError> {
@@ -54,3 +55,4 @@ noun!(
     or "see all: cluster network ls     or make it: cluster network create"
 );
 noun!(TokenView is "token": Named by list_tokens(ListNamedRequest) in items, or "see all: cluster token ls");
+noun!(CertificateView is "certificate": Named by list_certificates(ListNamedRequest) in items, or "see all: cluster certificate ls");

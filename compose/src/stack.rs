@@ -12,6 +12,7 @@ mod logging;
 mod luggage;
 mod networks;
 mod ports;
+mod routes;
 mod unmeant;
 mod values;
 
@@ -157,7 +158,7 @@ impl Maker<'_> {
         let container = self.container(&path, key, service);
         let spec = ServiceSpec {
             name,
-            labels: deploy.labels.clone(),
+            labels: deploy.labels.clone().into_iter().chain(routes::label(service)).collect(),
             task: TaskSpec {
                 container,
                 reservation: deploy::reservation(service),
@@ -174,6 +175,7 @@ impl Maker<'_> {
             ports: self.ports(&path, service),
             endpoint: deploy::endpoint(&deploy),
             depends_on: self.dependencies(service),
+            routes: self.routes(&path, service),
             ..ServiceSpec::default()
         };
         let networks = self.attachments(&path, key, service);

@@ -10,6 +10,9 @@ use std::path::{Path, PathBuf};
 
 use cluster_compose::stack::{Found, Luggage, stack};
 use cluster_compose::{Folder, Loaded, Problems, Request, load};
+use cluster_decide::routes::labels;
+use cluster_decide::validate;
+use cluster_types::{Routing, ServiceSpec};
 use serde_json::Value;
 
 /// Sets whose difference is meant: project, set, why.
@@ -221,4 +224,42 @@ fn real_projects_become_stacks_or_say_why_not() {
     println!("{stacks} of {} become stacks; the others lack, of which the second number lacks nothing else:", accepted.len());
     reasons.iter().for_each(|((all, alone), reason)| println!("{all:4} {alone:4} {reason}"));
     assert!(stacks > accepted.len() / 4, "{stacks} of {}", accepted.len());
+}
+
+/// What becomes of one label of Traefik's. It has a part in a route when another value of it would give something else.
+fn fate(key: &str, spec: &ServiceSpec, stack: &[&ServiceSpec]) -> &'static str {
+    let read = |spec: &ServiceSpec| labels::read(spec, stack, &Routing::default());
+    let with =
+        |value: &str| ServiceSpec { labels: spec.labels.clone().into_iter().chain([(key.into(), value.into())]).collect(), ..spec.clone() };
+    let (given, key) = (read(spec), key.to_lowercase());
+    let wrong = validate::service(&ServiceSpec { routes: given.routes.clone(), ..spec.clone() });
+    match given.problems.first() {
+        Some(problem) if problem.reason.contains("Traefik 1") => "of a service with labels of version 1: refused with the new lines",
+        Some(_) => "of a service that is refused with a reason",
+        None if wrong.iter().any(|problem| problem.field.starts_with("routes")) => "of a service whose host or password is none: refused",
+        None if given.notes.iter().any(|note| note.contains(&key)) => "named in a note",
+        None if given.routes.is_empty() && !given.notes.is_empty() => "of a service without a route: a note says why",
+        // Any name of a resolver is ours.
+        None if key.contains(".tls") || ["false", "7"].iter().any(|value| read(&with(value)) != given) => "part of a route",
+        None => panic!("{key} of {} is dropped in silence", spec.name),
+    }
+}
+
+#[test]
+fn every_label_of_traefik_gives_a_route_or_a_sentence() {
+    let mut fates = BTreeMap::<&str, usize>::new();
+    for set in sets().iter().filter(|set| set.verdict == "ok") {
+        let specs = run(set).expect("it loads").project.services.into_iter().map(|(name, service)| {
+            let labels = service.labels.into_iter().chain(service.deploy.unwrap_or_default().labels);
+            ServiceSpec { name, labels: labels.filter(|(key, _)| key.starts_with("traefik.")).collect(), ..ServiceSpec::default() }
+        });
+        let specs: Vec<ServiceSpec> = specs.collect();
+        let stack: Vec<&ServiceSpec> = specs.iter().collect();
+        for spec in &specs {
+            labels::read(spec, &stack, &Routing::default()).problems.iter().for_each(|problem| println!("{}: {problem}", set.project));
+            spec.labels.keys().for_each(|key| *fates.entry(fate(key, spec, &stack)).or_default() += 1);
+        }
+    }
+    fates.iter().for_each(|(fate, count)| println!("{count:5} {fate}"));
+    assert!(fates["part of a route"] > 100, "{fates:?}");
 }

@@ -104,3 +104,11 @@ groups:
         annotations:
           summary: "The containers' network on {{ $labels.instance }} is not as it should be"
           description: "Why: cluster node inspect"
+
+      - alert: ClusterRouteCertificateEnds
+        expr: max by (name) (cluster_manager_route_certificate_expiry_timestamp_seconds) - time() < 2 * 86400
+        for: 1h
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.name }} has no certificate, or it ends within two days"
+          description: "Why: cluster certificate ls"

@@ -9,7 +9,9 @@ use prost_reflect::{DescriptorPool, MethodDescriptor, Value};
 const FILES: [&str; 8] = ["options", "types", "relay", "control", "images", "local", "node", "raft"];
 
 /// Messages that hold a key or a secret: `src/secret.rs` prints them without.
-const SECRET: [&str; 10] = [
+const SECRET: [&str; 12] = [
+    "ImportCertificateRequest",
+    "SetIssuerRequest",
     "InitResponse",
     "UnlockRequest",
     "UpdateClusterResponse",

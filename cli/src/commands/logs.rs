@@ -47,6 +47,9 @@ pub(crate) struct Shown {
     /// Go on with new lines
     #[arg(short, long)]
     follow: bool,
+    /// The last requests of their routes in the place of what they wrote, as JSON from each host
+    #[arg(long)]
+    requests: bool,
     /// Lines from the end of each task's log: a number or all
     #[arg(short = 'n', long, value_name = "N", value_parser = tail, default_value = "all")]
     tail: Tail,
@@ -84,7 +87,14 @@ impl Shown {
         let since_ms = self.since.map(|since| since.from(Timestamp(begun)).0);
         let more = references.split_off(1);
         let reference = references.concat();
-        let asked = pb::LogsRequest { reference: reference.clone(), follow: self.follow, tail: self.tail.0, since_ms, more };
+        let asked = pb::LogsRequest {
+            reference: reference.clone(),
+            follow: self.follow,
+            tail: self.tail.0,
+            since_ms,
+            more,
+            requests: self.requests,
+        };
         let (mut printed, mut open) = (Printed::default(), Open::default());
         let mut items = match client.control().logs(asked.clone()).await {
             Ok(items) => items.into_inner(),

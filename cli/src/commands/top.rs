@@ -1,15 +1,15 @@
-//! `cluster top`: what nodes, services or tasks use now, those that use most first, with their limits and reservations.
+//! `cluster top`: what nodes, services or tasks use now, or which requests routes have, those that use most first, with their limits and reservations.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use cluster_api::pb;
-use cluster_client::{Client, Failure, Load, Look, Picture, TaskLoad};
+use cluster_client::{Client, Failure, Load, Look, Picture, RouteKey, RouteLoad, TaskLoad};
 
 use crate::live;
 use crate::render::output::ListFlags;
-use crate::render::row::LoadRow;
+use crate::render::row::{LoadRow, Row};
 
 /// Between two pictures.
 const PERIOD: Duration = Duration::from_secs(2);
@@ -36,6 +36,7 @@ enum What {
     Nodes,
     Services,
     Tasks,
+    Routes,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
@@ -55,14 +56,23 @@ impl Top {
     /// Prints the list, once or again and again.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let filters = self.list.filters(FILTERS)?;
-        let request = pb::UsageRequest { nodes: self.what == What::Nodes, ..pb::UsageRequest::default() };
-        let mut look = Look::begin(client, request).await?;
+        let request =
+            pb::UsageRequest { nodes: self.what == What::Nodes, routes: self.what == What::Routes, ..pb::UsageRequest::default() };
+        let look = Look::begin(client, request).await?;
+        if self.what == What::Routes {
+            let filters = self.list.filters(&["name"])?;
+            return self.show(look, |picture| routes(picture, filters.get("name"), self.sort)).await;
+        }
         let rows = |picture: &Picture| {
             let mut rows = rows(self.what, picture);
             rows.retain(|row| filters.iter().all(|(key, values)| values.iter().any(|value| matches(row, key, value))));
             arrange(&mut rows, self.sort);
             rows
         };
+        self.show(look, rows).await
+    }
+
+    async fn show<R: Row>(&self, mut look: Look<'_>, rows: impl Fn(&Picture) -> Vec<R>) -> Result<(), Failure> {
         if self.watch {
             return live::watch(look, PERIOD, |picture| self.list.text(&rows(picture), None)).await;
         }
@@ -78,7 +88,21 @@ fn rows(what: What, picture: &Picture) -> Vec<LoadRow> {
         What::Nodes => picture.nodes.iter().map(|(answer, load)| node(answer, *load)).collect(),
         What::Services => services(&picture.tasks),
         What::Tasks => picture.tasks.iter().map(task).collect(),
+        What::Routes => Vec::new(),
     }
+}
+
+/// The busiest first. Of the revisions that have no requests now only the newest is shown.
+fn routes(picture: &Picture, names: Option<&Vec<&str>>, sort: Sort) -> Vec<(RouteKey, RouteLoad)> {
+    let is_named =
+        |(service, route, _): &RouteKey| names.is_none_or(|names| names.iter().any(|it| service.starts_with(it) || route.contains(it)));
+    let is_newest = |key: &RouteKey| picture.routes.range(key..).nth(1).is_none_or(|(next, _)| (&next.0, &next.1) != (&key.0, &key.1));
+    let mut rows: Vec<_> = picture.routes.clone().into_iter().collect();
+    rows.retain(|(key, load)| is_named(key) && (load.rate > 0.0 || load.open > 0 || is_newest(key)));
+    if sort != Sort::Name {
+        rows.sort_by(|(_, one), (_, other)| other.rate.total_cmp(&one.rate));
+    }
+    rows
 }
 
 fn node(answer: &pb::UsageResponse, load: Load) -> LoadRow {

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, ServiceView};
+use cluster_client::{Client, Failure, Look, ServiceView};
 
 use crate::print;
 use crate::render::output::Format;
@@ -11,7 +11,7 @@ use crate::render::why;
 /// Flags of `why`.
 #[derive(Debug, Args)]
 pub(crate) struct Why {
-    /// Task or service: a name such as web.3 or web, or an id
+    /// Task or service: a name such as web.3 or web, an id, or the host of a route
     #[arg(value_name = "TASK|SERVICE")]
     reference: String,
     /// How to print
@@ -24,10 +24,13 @@ impl Why {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let client = &client.showing();
         let request = pb::ExplainRequest { reference: self.reference.clone() };
-        let explained = match client.read(client.control().explain(request)).await {
+        let mut explained = match client.read(client.control().explain(request)).await {
             Ok(explained) => explained,
             Err(failure) => return Err(client.suggest::<ServiceView>(&self.reference, failure).await),
         };
+        if !explained.routes.is_empty() {
+            explained.routes.extend(why::ejections(&Look::at_routes(client, vec![explained.service_name.clone()]).await));
+        }
         print::data(&match self.format {
             Format::Table => why::text(&explained),
             Format::Json => format!("{}\n", why::object(&explained)),

@@ -29,6 +29,7 @@ pub(crate) fn service(view: &ServiceView, now: Timestamp) -> String {
     placement(&mut lines, view);
     resources(&mut lines, view);
     some(&mut lines, "ports", ports(&service.endpoint.ports));
+    lines.extend(spec.routes.iter().map(|route| ("route", route.to_string())));
     if !spec.mode.is_job() {
         lines.push(("updates", config(&spec.update)));
         lines.push(("rollbacks", config(&spec.rollback)));

@@ -1,5 +1,6 @@
 //! One line of a list: its columns, and its JSON object with the keys of the docker client.
 
+mod certificate;
 mod context;
 mod disk;
 mod image;
@@ -9,6 +10,7 @@ mod network;
 mod node;
 mod ports;
 mod revision;
+mod route;
 mod service;
 mod stack;
 mod step;
@@ -25,6 +27,7 @@ pub(crate) use login::LoginRow;
 pub(crate) use node::{availability as node_availability, state as node_state};
 pub(crate) use ports::ports;
 pub(crate) use revision::{RevisionRow, scaled, short_pin};
+pub(crate) use route::RouteRow;
 pub(crate) use service::{ServiceRow, state as service_state, warning as service_warning};
 pub(crate) use stack::StackRow;
 pub(crate) use step::StepRow;

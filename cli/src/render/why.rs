@@ -1,6 +1,9 @@
 //! Why a task is where it is, or nowhere: the verdict of every node, and what would make it fit.
 
+use std::collections::BTreeSet;
+
 use cluster_api::pb;
+use cluster_client::Picture;
 use serde_json::{Value, json};
 
 use super::plain::plain;
@@ -10,12 +13,25 @@ use super::table::table;
 pub(crate) fn text(explained: &pb::ExplainResponse) -> String {
     let rows: Vec<Vec<String>> = explained.nodes.iter().map(row).collect();
     let failure = if explained.failure.is_empty() { String::new() } else { format!("{}\n", plain(&explained.failure.replace('\n', "; "))) };
-    let mut text = format!("{failure}{}\n\n{}", plain(&head(explained)), table(&["NODE", "RANK", "VERDICT"], &rows));
+    let routes: String =
+        explained.routes.iter().map(|line| plain(line) + "\n").chain(explained.routes.first().map(|_| "\n".into())).collect();
+    let mut text = format!("{routes}{failure}{}\n\n{}", plain(&head(explained)), table(&["NODE", "RANK", "VERDICT"], &rows));
     if !explained.remedies.is_empty() {
         text.push_str("\nAny one of these would make it fit:\n");
         explained.remedies.iter().for_each(|remedy| text.push_str(&format!("  {}\n", plain(remedy))));
     }
     text
+}
+
+/// A sentence for each replica that a host's router leaves alone.
+pub(crate) fn ejections(picture: &Picture) -> BTreeSet<String> {
+    let of_node = |(node, _): &(pb::UsageResponse, _)| -> Vec<String> {
+        let ejected = node.routes.iter().flat_map(|traffic| &traffic.ejected);
+        ejected
+            .map(|replica| format!("on {}: {replica} is left alone for a while, because its requests failed", node.node_hostname))
+            .collect()
+    };
+    picture.nodes.iter().flat_map(of_node).collect()
 }
 
 fn head(explained: &pb::ExplainResponse) -> String {
@@ -50,5 +66,6 @@ pub(crate) fn object(explained: &pb::ExplainResponse) -> Value {
         "Nodes": explained.nodes.iter().map(node).collect::<Vec<_>>(),
         "Remedies": explained.remedies,
         "Failure": explained.failure,
+        "Routes": explained.routes,
     })
 }

@@ -8,7 +8,7 @@ use cluster_client::Failure;
 use cluster_client::spec::given::given;
 use cluster_client::spec::publish::{Publish, publish};
 use cluster_client::spec::value;
-use cluster_types::{ContainerSpec, Mount, ServiceSpec, TaskSpec, Ulimit, ValueKind, ValueMount};
+use cluster_types::{ContainerSpec, Mount, Route, ServiceSpec, TaskSpec, Ulimit, ValueKind, ValueMount};
 
 use super::isolation::Devices;
 use super::job::{Mode, mode};
@@ -32,6 +32,9 @@ pub(crate) struct CreateFlags {
     /// Publish a port on every node: [PUBLISHED:]TARGET[/udp], ranges too; on the tasks' nodes: mode=host,target=80,published=8080
     #[arg(short, long, value_name = "PORT", value_parser = publish)]
     publish: Vec<Publish>,
+    /// Serve it on every host, with a certificate: https://HOST[/PATH][,port=PORT][,OPTION…], or http:// without
+    #[arg(long, value_name = "URL")]
+    route: Vec<Route>,
     /// Environment variable; KEY alone takes the value from here
     #[arg(short, long, value_name = "KEY=VALUE")]
     env: Vec<String>,
@@ -140,6 +143,7 @@ impl CreateFlags {
             task: TaskSpec { container, placement, generic, ..TaskSpec::default() },
             mode,
             ports: self.publish.into_iter().flat_map(|publish| publish.0).collect(),
+            routes: self.route,
             ..ServiceSpec::default()
         };
         attach(&mut spec.task, &self.network, networks)?;

@@ -2,7 +2,7 @@
 
 use cluster_client::Failure;
 use cluster_client::spec::words;
-use cluster_types::{ContainerSpec, PublishedPort, ServiceMode, ServiceSpec, ValueKind, ValueMount};
+use cluster_types::{ContainerSpec, PublishedPort, Route, ServiceMode, ServiceSpec, UpdateConfig, ValueKind, ValueMount};
 
 use super::gone::{take, take_keys};
 use super::network::NetworkIds;
@@ -19,6 +19,10 @@ pub(crate) fn edit(flags: &UpdateFlags, networks: &NetworkIds, old: &ServiceSpec
     take_keys(&mut spec.labels, "label-rm", &flags.label_rm)?;
     spec.labels.extend(flags.label_add.iter().cloned());
     ports(flags, &mut spec)?;
+    let is_same = |route: &Route, other: &Route| route.claim() == other.claim();
+    take(&mut spec.routes, "route-rm", &flags.route_rm, is_same, Route::to_string)?;
+    spec.routes.retain(|old| !flags.route_add.iter().any(|new| is_same(old, new)));
+    spec.routes.extend(flags.route_add.iter().cloned());
     network::edit(&mut spec.task, &flags.network_rm, &flags.network_add, networks)?;
     flags.places.apply(&mut spec.task)?;
     container(flags, &mut spec.task.container)?;
@@ -31,7 +35,7 @@ pub(crate) fn edit(flags: &UpdateFlags, networks: &NetworkIds, old: &ServiceSpec
 pub(crate) fn forced(old: &ServiceSpec) -> ServiceSpec {
     let mut spec = old.clone();
     spec.task.force_update += 1;
-    spec.update.canary = 0;
+    spec.update = spec.update.with_canaries_of(UpdateConfig::default());
     spec
 }
 

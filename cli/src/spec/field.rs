@@ -10,6 +10,7 @@ const FLAGS: &[(&str, &str)] = &[
     ("schedule.time_zone", "--time-zone"),
     ("schedule", "--schedule"),
     ("ports", "--publish"),
+    ("routes", "--route"),
     ("task.container.image", "the image"),
     ("task.container.command", "--entrypoint"),
     ("task.container.args", "the arguments"),

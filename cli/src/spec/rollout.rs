@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster_client::spec::value;
-use cluster_types::{FailureAction, Ratio, UpdateConfig, UpdateOrder};
+use cluster_types::{FailureAction, Ratio, ServiceSpec, UpdateConfig, UpdateOrder};
 
 use super::bounds::set;
 
@@ -33,9 +33,13 @@ pub(crate) struct Rollout {
     /// An update that makes no progress for this long has failed
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     update_progress_deadline: Option<Duration>,
-    /// Update the first N tasks only, then wait for rollout promote; of this update alone
-    #[arg(long, value_name = "N")]
-    canary: Option<u64>,
+    /// Update the first N tasks only, or a share such as 10%, then wait for rollout promote; of this update alone
+    #[arg(long, value_name = "N|N%", value_parser = canaries)]
+    canary: Option<Canaries>,
+    /// Compare the canaries' errors and times on routes with the others' for so long (2m), then promote them or go back
+    #[arg(long, value_name = "DURATION", value_parser = value::duration, requires = "canary")]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "2m")]
+    judge: Option<Duration>,
     #[command(flatten)]
     rollback: Rollback,
 }
@@ -66,7 +70,7 @@ struct Rollback {
 
 impl Rollout {
     /// Sets what was given. Canaries are of one update: the next one has none unless it asks again.
-    pub(crate) fn apply(&self, update: &mut UpdateConfig, rollback: &mut UpdateConfig) {
+    pub(crate) fn apply(&self, ServiceSpec { update, rollback, mode, routes, .. }: &mut ServiceSpec) -> Result<(), String> {
         set(&mut update.parallelism, self.update_parallelism);
         set(&mut update.delay, self.update_delay);
         set(&mut update.order, self.update_order);
@@ -74,8 +78,23 @@ impl Rollout {
         set(&mut update.failure_action, self.update_failure_action);
         set(&mut update.max_failure_ratio, self.update_max_failure_ratio);
         set(&mut update.progress_deadline, self.update_progress_deadline);
-        update.canary = self.canary.unwrap_or(0);
+        (update.canary, update.canary_share) = match self.canary.unwrap_or(Canaries::Tasks(0)) {
+            Canaries::Tasks(tasks) => (tasks, None),
+            Canaries::Share(share) => {
+                // One stays as it is, for all other clients.
+                let tasks = mode.tasks().unwrap_or_default();
+                (
+                    tasks.saturating_mul(share.0.into()).div_ceil(1_000).min(tasks.saturating_sub(1)).max(1),
+                    Some(share).filter(|_| !routes.is_empty()),
+                )
+            }
+        };
+        update.judge = self.judge;
         self.rollback.apply(rollback);
+        if self.judge.is_some() && mode.tasks().is_some_and(|tasks| tasks <= update.canary) {
+            return Err("--judge compares canaries with the other replicas, and there would be none: scale the service up first".to_owned());
+        }
+        Ok(())
     }
 }
 
@@ -88,6 +107,20 @@ impl Rollback {
         set(&mut rollback.failure_action, self.rollback_failure_action);
         set(&mut rollback.max_failure_ratio, self.rollback_max_failure_ratio);
     }
+}
+
+/// How much an update takes on first.
+#[derive(Debug, Clone, Copy)]
+enum Canaries {
+    Tasks(u64),
+    /// Of the tasks, and of the clients of routes.
+    Share(Ratio),
+}
+
+fn canaries(text: &str) -> Result<Canaries, String> {
+    let share = text.strip_suffix('%').and_then(|percent| percent.parse::<u32>().ok()).filter(|percent| (1..100).contains(percent));
+    let read = share.map(|percent| Canaries::Share(Ratio(10 * percent))).or_else(|| text.parse().map(Canaries::Tasks).ok());
+    read.ok_or_else(|| format!("`{text}` is neither a number of tasks nor a share from 1% to 99%"))
 }
 
 /// `--update-failure-action`.

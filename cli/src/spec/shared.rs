@@ -69,7 +69,7 @@ impl Shared {
         opening.apply(&mut spec.task.container);
         logs.apply(&mut spec.task.container);
         bounds.apply(&mut spec.task);
-        rollout.apply(&mut spec.update, &mut spec.rollback);
+        rollout.apply(spec)?;
         reach.apply(spec)
     }
 }

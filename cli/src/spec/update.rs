@@ -6,7 +6,7 @@ use cluster_client::Failure;
 use cluster_client::spec::given::given;
 use cluster_client::spec::publish::{Publish, Unpublish, publish, unpublish};
 use cluster_client::spec::value;
-use cluster_types::{Mount, Ulimit, ValueKind, ValueMount};
+use cluster_types::{Mount, Route, Ulimit, ValueKind, ValueMount};
 
 use super::isolation::OtherDevices;
 use super::mount;
@@ -38,6 +38,12 @@ pub(crate) struct UpdateFlags {
     /// Stop publishing the container's port
     #[arg(long, value_name = "TARGET", value_parser = unpublish)]
     pub(super) publish_rm: Vec<Unpublish>,
+    /// Add a route, or give one other options: https://HOST[/PATH][,port=PORT][,OPTION…]
+    #[arg(long, value_name = "URL")]
+    pub(super) route_add: Vec<Route>,
+    /// Take a route away
+    #[arg(long, value_name = "URL")]
+    pub(super) route_rm: Vec<Route>,
     /// Take part in another network: its name, or name=back,alias=db,ip=ADDRESS
     #[arg(long, value_name = "NETWORK", value_parser = network)]
     pub(super) network_add: Vec<NetworkFlag>,

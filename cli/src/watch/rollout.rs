@@ -43,6 +43,7 @@ pub(super) fn verdict(service: &ServiceView, goal: &Goal, step: &Step) -> Option
     let update = of(service, goal)?;
     let name = &goal.name;
     match update.state {
+        UpdateState::Canary if service.service.awaits_verdict() => None,
         UpdateState::Canary => {
             let next = format!("go on: cluster rollout promote {name}     or go back: cluster service rollback {name}");
             Some(Verdict::Ended(format!("{name} has its canaries: {}", update.message), Some(next)))

@@ -101,6 +101,8 @@ pub(super) fn endpoint(spec: &ServiceSpec) -> Value {
         put(&mut object, "Affinity", json!(spec.endpoint.affinity));
     }
     put(&mut object, "Ports", ports(&spec.ports));
+    // Docker has none.
+    put(&mut object, "Routes", spec.routes.iter().map(ToString::to_string).collect());
     Value::Object(object)
 }
 

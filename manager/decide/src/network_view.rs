@@ -10,6 +10,7 @@ mod concerns;
 mod fabric;
 mod peers;
 mod prepared;
+mod routing;
 
 use cluster_state::View;
 use cluster_types::{DesiredState, NodeId, Task, ViewItems, bug};

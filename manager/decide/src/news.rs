@@ -6,6 +6,7 @@
 //!
 //! Called by each manager for all that it applies. The words are short, for thousands of them are kept.
 
+mod certificate;
 mod cluster;
 mod names;
 mod network;
@@ -24,7 +25,7 @@ pub use names::Names;
 const WORDS: usize = 300;
 
 /// The nouns of what there is news of.
-pub const TYPES: &[&str] = &["cluster", "config", "image", "network", "node", "secret", "service", "task", "volume"];
+pub const TYPES: &[&str] = &["certificate", "cluster", "config", "image", "network", "node", "secret", "service", "task", "volume"];
 /// What happens to them, in one word each. Of a task it is the state that it reached, or what its checks say.
 pub const ACTIONS: &[&str] = &[
     "create",
@@ -96,6 +97,11 @@ impl News {
                 Content::Manifest(_) => return None,
                 Content::Login(login) => {
                     (named.name.clone(), Some(Told::new(if is_gone { "removed" } else { "set" }, format!("user {}", login.user))))
+                }
+                Content::Issuer(_) | Content::Routing(_) => return None,
+                Content::Certificate(it) => {
+                    let before = before.and_then(Object::object).and_then(|named| named.content.certificate());
+                    (named.name.clone(), certificate::tell(it, before, is_gone))
                 }
                 Content::Tag(tag) => (named.name.clone(), tag::tell(tag, before.is_none(), is_gone)),
                 Content::Volume(volume) => {

@@ -15,6 +15,7 @@ use cluster_types::{
 
 use crate::network;
 use crate::preview::{FieldChange, changes};
+use crate::routes::labels;
 use crate::validate::{self, Problem};
 
 /// The label with the number of tasks that the files asked for last. While they ask for the same, a service stays as people have scaled it since.
@@ -31,6 +32,22 @@ pub struct Wish {
     pub services: Vec<ServiceWish>,
     /// Whether services of the stack stay that are not named.
     pub keeps_others: bool,
+}
+
+impl Wish {
+    /// Gives its services the routes of their labels. Says the notes, or what cannot be honoured.
+    pub fn honour_labels(&mut self, view: &View) -> Result<Vec<String>, Vec<Problem>> {
+        let mut all: Vec<ServiceSpec> = self.services.iter().map(|service| service.spec.clone()).collect();
+        let stays = |old: &&Arc<Service>| is_of(old, &self.name) && self.services.iter().all(|new| new.spec.name != old.spec.name);
+        all.extend(view.services().filter(|_| self.keeps_others).filter(stays).map(|old| ServiceSpec::clone(&old.spec)));
+        let (mut notes, mut problems) = (Vec::new(), Vec::new());
+        for ServiceWish { spec, .. } in &mut self.services {
+            let (said, wrong) = labels::honour(view, spec, Some(&all));
+            notes.extend(said);
+            problems.extend(wrong.into_iter().map(|problem| Problem { field: format!("{}.{}", spec.name, problem.field), ..problem }));
+        }
+        if problems.is_empty() { Ok(notes) } else { Err(problems) }
+    }
 }
 
 /// A service of a stack.

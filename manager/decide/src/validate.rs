@@ -14,6 +14,7 @@ mod networks;
 mod placement;
 mod ports;
 mod rollout;
+mod routes;
 mod security;
 mod surroundings;
 mod task;
@@ -62,25 +63,36 @@ pub fn service(spec: &ServiceSpec) -> Vec<Problem> {
     volumes::names(&mut problems, spec);
     rollout::check(&mut problems, spec);
     ports::check(&mut problems, spec);
+    routes::check(&mut problems, spec);
     problems.list
 }
 
 /// What is wrong with a named object. Empty is fine.
 #[must_use]
 pub fn named(object: &Named) -> Vec<Problem> {
+    let mut problems = Problems { list: content(&object.name, &object.content), ..Problems::default() };
+    labels(&mut problems, &object.labels);
+    problems.list
+}
+
+/// The same before there is an object.
+#[must_use]
+pub fn content(called: &str, content: &Content) -> Vec<Problem> {
     let mut problems = Problems::default();
-    match &object.content {
-        Content::Token(_) => name(&mut problems, "name", &object.name),
-        Content::Value(_) => values::name(&mut problems, &object.name),
-        Content::Manifest(manifest) => images::manifest(&mut problems, &object.name, manifest),
-        Content::Tag(_) => images::name(&mut problems, &object.name),
-        Content::Login(login) => images::login(&mut problems, &object.name, login),
+    match content {
+        Content::Token(_) => name(&mut problems, "name", called),
+        Content::Value(_) => values::name(&mut problems, called),
+        Content::Manifest(manifest) => images::manifest(&mut problems, called, manifest),
+        Content::Tag(_) => images::name(&mut problems, called),
+        Content::Login(login) => images::login(&mut problems, called, login),
+        Content::Certificate(_) => routes::host(called).unwrap_or_else(|why| problems.add("name", why)),
+        Content::Issuer(issuer) => routes::issuer(&mut problems, issuer),
+        Content::Routing(routing) => routes::routing(&mut problems, routing),
         Content::Volume(volume) => {
-            volumes::name(&mut problems, &object.name);
+            volumes::name(&mut problems, called);
             volumes::options(&mut problems, &volume.options);
         }
     }
-    labels(&mut problems, &object.labels);
     problems.list
 }
 

@@ -5,6 +5,7 @@
 
 mod backup;
 mod by;
+mod certificate;
 mod cluster;
 mod conflicts;
 mod events;
@@ -19,6 +20,7 @@ mod pin;
 mod preview;
 mod rebalance;
 mod reference;
+mod routing;
 mod service;
 mod stack;
 mod summon;
@@ -197,6 +199,42 @@ impl Control for ControlService {
 
     async fn list_tokens(&self, request: Request<pb::ListNamedRequest>) -> Result<Response<pb::ListNamedResponse>, Status> {
         read!(self, token::list, request)
+    }
+
+    async fn get_routing(&self, request: Request<pb::GetRoutingRequest>) -> Result<Response<pb::GetRoutingResponse>, Status> {
+        read!(self, routing::get, request)
+    }
+
+    async fn set_routing(&self, request: Request<pb::SetRoutingRequest>) -> Result<Response<pb::SetRoutingResponse>, Status> {
+        write_by!(self, routing::set, request, "SetRouting")
+    }
+
+    async fn list_certificates(&self, request: Request<pb::ListNamedRequest>) -> Result<Response<pb::ListNamedResponse>, Status> {
+        read!(self, certificate::list, request)
+    }
+
+    async fn import_certificate(&self, request: Request<pb::ImportCertificateRequest>) -> Result<Response<pb::Named>, Status> {
+        write_by!(self, certificate::import, request, "ImportCertificate")
+    }
+
+    async fn renew_certificate(&self, request: Request<pb::RenewCertificateRequest>) -> Result<Response<pb::Named>, Status> {
+        write_by!(self, certificate::renew, request, "RenewCertificate")
+    }
+
+    async fn remove_certificate(&self, request: Request<pb::RemoveNamedRequest>) -> Result<Response<pb::RemoveNamedResponse>, Status> {
+        write!(self, certificate::remove, request, "RemoveCertificate")
+    }
+
+    async fn list_issuers(&self, request: Request<pb::ListIssuersRequest>) -> Result<Response<pb::ListIssuersResponse>, Status> {
+        read!(self, certificate::issuers, request)
+    }
+
+    async fn set_issuer(&self, request: Request<pb::SetIssuerRequest>) -> Result<Response<pb::SetIssuerResponse>, Status> {
+        write_by!(self, certificate::set_issuer, request, "SetIssuer")
+    }
+
+    async fn remove_issuer(&self, request: Request<pb::RemoveNamedRequest>) -> Result<Response<pb::RemoveNamedResponse>, Status> {
+        write!(self, certificate::remove_issuer, request, "RemoveIssuer")
     }
 
     async fn deploy_stack(&self, request: Request<pb::DeployStackRequest>) -> Result<Response<pb::DeployStackResponse>, Status> {

@@ -53,6 +53,8 @@ pub(crate) struct Core {
     pub(crate) questions: Questions,
     /// One stack at a time is planned and deployed.
     pub(crate) deploys: tokio::sync::Mutex<()>,
+    /// One account at a time is made at an authority: all names want one at once.
+    pub(crate) enrolments: tokio::sync::Mutex<()>,
     /// Registries outside are asked for one manifest at a time, of those whose digests begin the same: all hosts want one at once, and only the first is to ask.
     pub(crate) adoptions: [tokio::sync::Mutex<()>; 16],
     /// Without it, tags stay as they are.
@@ -83,6 +85,7 @@ impl Core {
             certificate_lifetime: config.certificate_lifetime,
             search: config.search,
             deploys: tokio::sync::Mutex::default(),
+            enrolments: tokio::sync::Mutex::default(),
             adoptions: Default::default(),
             tags: config.tags,
             sessions: Sessions::default(),

@@ -2,6 +2,7 @@
 //! up: a leader that does not decide is worse than none (failures A9).
 
 mod decide;
+mod judge;
 mod stall;
 
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use cluster_state::View;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use crate::acme;
 use crate::control::ControlService;
 use crate::core::{Core, Leader, Term};
 use crate::dispatcher::routes;
@@ -119,7 +121,7 @@ async fn lead(control: &ControlService, number: u64, search: Duration) -> End {
 fn start(control: &ControlService, term: &Term, search: Duration) -> JoinSet<()> {
     let (core, tidier) = (&control.core, control.clone());
     let mut parts = JoinSet::new();
-    let [decider, router, reporter, members, looker] = std::array::from_fn(|_| Arc::clone(core));
+    let [decider, router, reporter, members, looker, orderer, judge] = std::array::from_fn(|_| Arc::clone(core));
     let listening = Arc::new(Listening::new(term.since));
     let (ticker, ticking) = (Arc::clone(core), Arc::clone(&listening));
     parts.spawn(async move { decide::run(&decider, &listening, search).await });
@@ -129,6 +131,8 @@ fn start(control: &ControlService, term: &Term, search: Duration) -> JoinSet<()>
     parts.spawn(async move { reporter.reports.run(|changes| reporter.propose_each(changes)).await });
     parts.spawn(async move { seat::members(&members).await });
     parts.spawn(async move { tidier.tidy_volumes().await });
+    parts.spawn(async move { acme::run(&orderer).await });
+    parts.spawn(async move { judge::run(&judge).await });
     parts
 }
 

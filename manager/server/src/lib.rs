@@ -5,7 +5,8 @@
 //! 1. [`manager`]: one manager, what a daemon starts; how a cluster begins and comes back.
 //! 2. `leader`: the loop that decides, and what else a leader does.
 //! 3. `control`: what users ask. `dispatcher`: the sessions with the agents.
-//! 4. [`ca`]: certificates and join tokens. `seat`: managers that come and go. `register`: what the state says of callers, for the guard.
+//! 4. [`ca`]: certificates of nodes, and join tokens. `acme`: certificates of routes.
+//!    `seat`: managers that come and go. `register`: what the state says of callers, for the guard.
 //!    `logs`, `relay` and `usage`: readers and callers, and the nodes that answer them. `forward`: brings requests to the leader.
 //! 5. `core`: what all above share. It reads, proposes, and says who leads.
 //! 6. `reports` and `looks`: what nodes say on its way into the log, and what they are told of it. `chronicle`: the news of the recent past.
@@ -14,6 +15,7 @@
 //!
 //! It decides nothing and keeps nothing that must survive it: the state is in Raft.
 
+mod acme;
 pub mod ca;
 mod chronicle;
 pub mod clock;

@@ -46,6 +46,8 @@ pub(crate) struct Subscription {
     nodes: Mutex<BTreeMap<NodeId, Asked>>,
     /// Whether it reads all tasks of a service: those whose containers are gone are left out then, without a word.
     of_service: bool,
+    /// The services whose requests it reads, from every router, in the place of what tasks write.
+    routed: Vec<String>,
 }
 
 /// A line on its way, and the lines of one answer in their order.
@@ -104,7 +106,7 @@ impl Subscription {
         let mut nodes = self.nodes();
         let asked = nodes.entry(node).or_insert_with(|| Asked { session, ..Asked::default() });
         let new: Vec<TaskId> = tasks.into_iter().filter(|task| asked.tasks.insert(*task)).collect();
-        if new.is_empty() {
+        if new.is_empty() && (self.routed.is_empty() || !asked.requests.is_empty()) {
             return None;
         }
         let request = format!("{}.{}", self.id, asked.requests.len());

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use cluster_decide::admission::{Arrival, Nonces, Verdict};
+use cluster_decide::drain::Traffic;
 use cluster_types::{NodeId, Timestamp, Version};
 
 pub(crate) use handle::Handle;
@@ -103,15 +104,27 @@ impl Sessions {
         self.lock().open().for_each(|handle| handle.look(index));
     }
 
-    /// The state whose network view each node with an open session has applied. The session of `holder` is woken when all have a newer one,
-    /// until it [lets go](Self::let_go): it asks before it decides, so that nothing is missed in between.
-    pub(crate) fn hold(&self, holder: &Handle) -> BTreeMap<NodeId, Version> {
+    /// The state whose network view each node with an open session has applied, and whom they still wait for. The session of `holder` is woken when
+    /// all have a newer one, or wait for others, until it [lets go](Self::let_go): it asks before it decides, so that nothing is missed in between.
+    pub(crate) fn hold(&self, holder: &Handle) -> Traffic {
         let mut table = self.lock();
         let applied: BTreeMap<NodeId, Version> = table.open().map(|handle| (handle.node, handle.applied())).collect();
         if table.has(holder) {
             table.holding.insert(holder.node, applied.values().min().copied().unwrap_or_default());
         }
-        applied
+        let answering = table.open().flat_map(|handle| handle.answering()).collect();
+        Traffic { applied, answering }
+    }
+
+    /// The state whose network view each node with an open session has applied.
+    pub(crate) fn progress(&self) -> BTreeMap<NodeId, Version> {
+        self.lock().open().map(|handle| (handle.node, handle.applied())).collect()
+    }
+
+    /// The node of some session waits for others than before.
+    pub(crate) fn answered(&self) {
+        let table = self.lock();
+        table.holding.keys().filter_map(|node| table.nodes.get(node)?.open.as_ref()).for_each(|handle| handle.look(Version(0)));
     }
 
     /// A session holds nothing back.
@@ -194,15 +207,15 @@ mod tests {
     fn who_holds_is_woken_when_the_last_node_has_applied_and_not_before() {
         let sessions = Sessions::default();
         let (first, second, third) = (open(&sessions, 1), open(&sessions, 2), open(&sessions, 3));
-        let applied = sessions.hold(&first);
-        assert_eq!(applied.into_values().collect::<Vec<_>>(), [Version(0); 3]);
+        let traffic = sessions.hold(&first);
+        assert_eq!(traffic.applied.into_values().collect::<Vec<_>>(), [Version(0); 3]);
         apply(&sessions, &first, 5);
         apply(&sessions, &second, 6);
         assert!(!first.take_change());
         apply(&sessions, &third, 7);
         assert!(first.take_change() && !second.take_change());
 
-        assert_eq!(sessions.hold(&first).into_values().collect::<Vec<_>>(), [Version(5), Version(6), Version(7)]);
+        assert_eq!(sessions.hold(&first).applied.into_values().collect::<Vec<_>>(), [Version(5), Version(6), Version(7)]);
         apply(&sessions, &first, 8);
         assert!(first.take_change(), "all have 6");
         sessions.let_go(&first);

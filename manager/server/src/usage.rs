@@ -27,6 +27,12 @@ const WAITING: usize = 16;
 /// What the nodes answer, as it comes.
 pub(crate) type Answers = BoxStream<'static, Result<pb::UsageResponse, Status>>;
 
+/// The question to all routers what they have counted: of some services, or of all.
+pub(crate) fn of_routers(view: &View, services: Vec<String>) -> BTreeMap<NodeId, pb::UsageWanted> {
+    let wanted = pb::UsageWanted { routes: true, services, ..pb::UsageWanted::default() };
+    view.nodes().filter(|node| node.spec.routes()).map(|node| (node.id, wanted.clone())).collect()
+}
+
 /// Asks each of these nodes for something.
 pub(crate) fn ask(core: &Arc<Core>, wanted: BTreeMap<NodeId, pb::UsageWanted>) -> Result<Answers, Status> {
     let asked = core.questions.ask(wanted.keys().copied())?;
@@ -96,6 +102,7 @@ fn filled(view: &View, id: NodeId, load: Load, usage: pb::NodeUsage) -> pb::Usag
         tasks_held: load.tasks,
         tasks: usage.tasks.into_iter().filter_map(own).collect(),
         volumes: usage.volumes,
+        routes: usage.routes,
         ..named(view, id)
     }
 }

@@ -34,6 +34,10 @@ pub(crate) fn step(service: &mut Service, step: &ServiceStep, revisions: &Revisi
             let spec = Arc::new(renewed(service, *object, *number)?);
             respec(service, &spec, author, stamp)?;
         }
+        ServiceStep::Judge { target, verdict, promotes } => {
+            is_current(service, *target)?;
+            judge(service, verdict, *promotes, stamp)?;
+        }
         ServiceStep::Steer(target, steer) => {
             is_current(service, *target)?;
             steer_update(service, *steer, stamp)?;
@@ -170,6 +174,20 @@ fn steer_update(service: &mut Service, steer: Steer, stamp: Stamp) -> Result<(),
     }
     if steer == Steer::Resume {
         (update.failed, update.counted, update.forgiven) = (0, stamp.index, stamp.index);
+    }
+    Ok(())
+}
+
+/// A verdict steers as a user does: a status of the rollout that has not seen it is refused.
+fn judge(service: &mut Service, verdict: &str, promotes: bool, stamp: Stamp) -> Result<(), String> {
+    if !service.awaits_verdict() {
+        return Err("no canaries wait for a verdict".to_owned());
+    }
+    if promotes {
+        steer_update(service, Steer::Promote, stamp)?;
+    }
+    if let Some(update) = &mut service.update {
+        (update.message, update.verdict, update.steered) = (verdict.to_owned(), Some(verdict.to_owned()), stamp.index);
     }
     Ok(())
 }

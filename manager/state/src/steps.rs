@@ -111,7 +111,13 @@ pub(crate) fn rewrite(named: &mut Named, new: &Named) -> Result<(), String> {
     // Versions are written one by one, and those that are used stay. So does the data of a volume.
     let content = match &named.content {
         Content::Value(_) | Content::Volume(_) => named.content.clone(),
-        Content::Token(_) | Content::Manifest(_) | Content::Tag(_) | Content::Login(_) => new.content.clone(),
+        Content::Token(_)
+        | Content::Manifest(_)
+        | Content::Tag(_)
+        | Content::Login(_)
+        | Content::Certificate(_)
+        | Content::Issuer(_)
+        | Content::Routing(_) => new.content.clone(),
     };
     *named = Named { meta: named.meta, content, ..new.clone() };
     Ok(())

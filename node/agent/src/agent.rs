@@ -149,8 +149,7 @@ impl Agent {
         let (commands, heard) = mpsc::channel(COMMANDS);
         let (status, watched) = watch::channel(AgentStatus { managers: contents.managers.clone(), ..AgentStatus::default() });
         let (farewell, stop) = (CancellationToken::new(), CancellationToken::new());
-        let report = config.data_path.report();
-        let (views, applier) = applier(config.data_path);
+        let (views, applier) = applier(Arc::clone(&config.data_path));
         let (dial, stopped) = (Arc::clone(&config.dial), stop.clone());
         let errands = Errands::new(dial, Arc::clone(&runtime), config.successor, config.store, watched.clone(), stopped);
         let connector = Connector {
@@ -170,7 +169,7 @@ impl Agent {
             removal: Removal::default(),
             views,
             ahead: Ahead::new(Arc::clone(&runtime)),
-            report,
+            data_path: config.data_path,
         };
         let worker = WorkerConfig {
             node: config.node,

@@ -1,9 +1,13 @@
 //! What carries a node's traffic, as the agent sees it: something that takes a whole network view, and says how it is.
 
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use cluster_types::{NodeNetwork, Version, ViewItems};
+use cluster_runtime::{LogOptions, LogStream};
+use cluster_types::route::RouteTraffic;
+use cluster_types::{Delivery, NodeNetwork, NodeValue, Version, ViewItems};
 use tokio::sync::watch;
 
 /// The data path of a node.
@@ -18,6 +22,25 @@ pub trait DataPath: Send + Sync + 'static {
 
     /// How it is, now and from now on. One whose sender is gone has nothing to tell, and the managers hear nothing of it.
     fn report(&self) -> watch::Receiver<NodeNetwork>;
+
+    /// The containers that get no new requests from here and have not answered all old ones. When a view is applied, those are among them that it
+    /// takes away. One whose sender is gone never has any.
+    fn answering(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>> {
+        watch::channel(BTreeSet::new()).1
+    }
+
+    /// Takes the certificates of routes, with their keys.
+    fn certify(&self, _: &Delivery<NodeValue>) {}
+
+    /// What its router has counted for the services with these names, or for all.
+    async fn traffic(&self, _services: Vec<String>) -> Vec<RouteTraffic> {
+        Vec::new()
+    }
+
+    /// A line for each request that its router has had for a service.
+    fn requests(&self, _service: String, _: LogOptions) -> LogStream {
+        Box::pin(futures::stream::empty())
+    }
 }
 
 /// A data path of nodes that carry no traffic: every view is fine at once, and nothing is ever told.

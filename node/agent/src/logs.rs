@@ -19,6 +19,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::Channel;
 
+use crate::data_path::DataPath;
+
 /// Subscriptions at the same time. Each follows its containers' files.
 const SUBSCRIPTIONS: usize = 64;
 /// Lines in a message: with 16 KiB for each, half of the largest message.
@@ -33,13 +35,20 @@ const CLOSING: Duration = Duration::from_secs(10);
 /// Publishes the logs that a session asks for. Dropped with the session, and all its streams with it.
 pub(crate) struct LogPublisher {
     channel: Channel,
-    runtime: Arc<dyn Runtime>,
+    sources: Sources,
     open: BTreeMap<String, AbortOnDropHandle<()>>,
 }
 
+/// Containers write lines, and the router has one for each request.
+#[derive(Clone)]
+struct Sources {
+    runtime: Arc<dyn Runtime>,
+    data_path: Arc<dyn DataPath>,
+}
+
 impl LogPublisher {
-    pub(crate) fn new(channel: Channel, runtime: Arc<dyn Runtime>) -> Self {
-        Self { channel, runtime, open: BTreeMap::new() }
+    pub(crate) fn new(channel: Channel, runtime: Arc<dyn Runtime>, data_path: Arc<dyn DataPath>) -> Self {
+        Self { channel, sources: Sources { runtime, data_path }, open: BTreeMap::new() }
     }
 
     /// Begins to publish. Asked again for an open subscription, or for too many, it does nothing.
@@ -48,10 +57,10 @@ impl LogPublisher {
         if self.open.len() >= SUBSCRIPTIONS {
             return tracing::warn!(subscription = wanted.subscription, "too many readers of logs at once: one more is not served");
         }
-        let (channel, runtime) = (self.channel.clone(), Arc::clone(&self.runtime));
+        let (channel, sources) = (self.channel.clone(), self.sources.clone());
         self.open
             .entry(wanted.subscription.clone())
-            .or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(publish(channel, runtime, wanted))));
+            .or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(publish(channel, sources, wanted))));
     }
 
     /// The reader went away.
@@ -60,12 +69,12 @@ impl LogPublisher {
     }
 }
 
-async fn publish(channel: Channel, runtime: Arc<dyn Runtime>, wanted: pb::LogsWanted) {
+async fn publish(channel: Channel, sources: Sources, wanted: pb::LogsWanted) {
     let subscription = wanted.subscription.clone();
     let (outgoing, messages) = mpsc::channel(MESSAGES);
     let mut client = DispatcherClient::new(channel);
     let call = client.publish_logs(ReceiverStream::new(messages));
-    let feed = feed(runtime, wanted, outgoing);
+    let feed = feed(sources, wanted, outgoing);
     let end = async {
         let (mut call, mut feed) = (std::pin::pin!(call), std::pin::pin!(feed));
         tokio::select! {
@@ -80,8 +89,8 @@ async fn publish(channel: Channel, runtime: Arc<dyn Runtime>, wanted: pb::LogsWa
 }
 
 /// Reads lines into messages until the logs end or nobody takes the messages.
-async fn feed(runtime: Arc<dyn Runtime>, wanted: pb::LogsWanted, outgoing: mpsc::Sender<pb::PublishLogsRequest>) {
-    let (lines, notices) = open_all(runtime.as_ref(), &wanted).await;
+async fn feed(sources: Sources, wanted: pb::LogsWanted, outgoing: mpsc::Sender<pb::PublishLogsRequest>) {
+    let (lines, notices) = open_all(&sources, &wanted).await;
     let message = |lines, notices| pb::PublishLogsRequest { subscription: wanted.subscription.clone(), lines, notices };
     // The first message comes in any case: it says that this node has answered.
     if outgoing.send(message(Vec::new(), notices)).await.is_err() {
@@ -115,18 +124,21 @@ impl Timed for Tagged {
 }
 
 /// The logs of all tasks as one, in the order of their times, and what is wrong with those that cannot be read.
-async fn open_all(runtime: &dyn Runtime, wanted: &pb::LogsWanted) -> (Merge<BoxStream<'static, Tagged>>, Vec<pb::TaskNotice>) {
+async fn open_all(sources: &Sources, wanted: &pb::LogsWanted) -> (Merge<BoxStream<'static, Tagged>>, Vec<pb::TaskNotice>) {
     let since_ns = wanted.since_ms.map(|ms| ms.saturating_mul(1_000_000));
     let options = LogOptions { follow: wanted.follow, tail: wanted.tail, since_ns };
     let (mut lines, mut notices) = (Merge::new(HOLD), Vec::new());
     for task in &wanted.tasks {
-        match open_one(runtime, task, options).await {
+        match open_one(&*sources.runtime, task, options).await {
             Ok(log) => {
                 let task = task.clone();
                 lines.push(log.map(move |line| Tagged { task: task.clone(), line }).boxed());
             }
             Err(error) => notices.push(notice(task, &error)),
         }
+    }
+    for service in wanted.requests.clone() {
+        lines.push(sources.data_path.requests(service.clone(), options).map(move |line| Tagged { task: service.clone(), line }).boxed());
     }
     (lines, notices)
 }

@@ -12,13 +12,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cluster_task::Fence;
-use cluster_types::{NodeDescription, NodeNetwork};
+use cluster_types::{Delivery, NodeDescription};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::agent::{AgentStatus, Presence};
 use crate::ahead::Ahead;
 use crate::applier::Views;
+use crate::data_path::DataPath;
 use crate::dial::Dial;
 use crate::errands::Errands;
 use crate::reports::Reports;
@@ -50,8 +51,8 @@ pub(crate) struct Connector {
     pub(crate) views: Views,
     /// What is fetched for tasks to come, over all sessions too.
     pub(crate) ahead: Ahead,
-    /// How the data path is.
-    pub(crate) report: watch::Receiver<NodeNetwork>,
+    /// Says how it is, and what it carries.
+    pub(crate) data_path: Arc<dyn DataPath>,
 }
 
 impl Connector {
@@ -102,6 +103,7 @@ impl Connector {
     async fn removed(&mut self, reason: String) {
         tracing::error!(%reason, "this node is no longer of the cluster: its containers are stopped");
         self.views.forget();
+        self.data_path.certify(&Delivery { full: true, ..Delivery::default() });
         self.ahead.clear();
         // A worker that is gone has nothing left to stop.
         let _ = self.commands.send(Command::Evict).await;

@@ -4,10 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cluster_api::pb;
+use cluster_api::{pb, pieces};
 use cluster_runtime::{Counters, Runtime, Usage};
 use cluster_types::TaskId;
 use tokio::task::JoinSet;
+
+use crate::data_path::DataPath;
 
 /// Readings at the same time.
 const READINGS: usize = 8;
@@ -17,12 +19,13 @@ const CONTAINERS: usize = 8_000;
 /// The readings of one session. They end with it.
 pub(crate) struct Readings {
     runtime: Arc<dyn Runtime>,
+    data_path: Arc<dyn DataPath>,
     under_way: JoinSet<pb::NodeUsage>,
 }
 
 impl Readings {
-    pub(crate) fn new(runtime: Arc<dyn Runtime>) -> Self {
-        Self { runtime, under_way: JoinSet::new() }
+    pub(crate) fn new(runtime: Arc<dyn Runtime>, data_path: Arc<dyn DataPath>) -> Self {
+        Self { runtime, data_path, under_way: JoinSet::new() }
     }
 
     /// Begins to read. One too many is not answered: whoever asked is told so by the manager.
@@ -30,8 +33,12 @@ impl Readings {
         if self.under_way.len() >= READINGS {
             return tracing::warn!("too many look at what this node uses: one more is not answered");
         }
-        let runtime = Arc::clone(&self.runtime);
+        let (runtime, data_path) = (Arc::clone(&self.runtime), Arc::clone(&self.data_path));
         self.under_way.spawn(async move {
+            if wanted.routes {
+                let routes = pieces::traffic(data_path.traffic(wanted.services).await);
+                return pb::NodeUsage { question: wanted.question, routes, ..pb::NodeUsage::default() };
+            }
             let tasks: BTreeSet<TaskId> = wanted.tasks.iter().filter_map(|task| task.parse().ok()).collect();
             let usage = runtime.usage(Some(&tasks).filter(|_| !wanted.all)).await;
             pb::NodeUsage { volumes: volumes(&*runtime, &wanted.volumes).await, ..answer(wanted.question, &usage) }
@@ -57,7 +64,7 @@ fn answer(question: String, usage: &Usage) -> pb::NodeUsage {
         ..pb::TaskUsage::default()
     });
     let (disk_used, disk_size) = usage.disk;
-    pb::NodeUsage { question, host: Some(counters(&usage.host)), disk_used, disk_size, tasks: tasks.collect(), volumes: Vec::new() }
+    pb::NodeUsage { question, host: Some(counters(&usage.host)), disk_used, disk_size, tasks: tasks.collect(), ..pb::NodeUsage::default() }
 }
 
 async fn volumes(runtime: &dyn Runtime, names: &[String]) -> Vec<pb::VolumeUsage> {

@@ -13,6 +13,7 @@ pub async fn clear(config: &DaemonConfig) -> Result<(), DaemonError> {
     let _lock = daemon::lock(config)?;
     let containers = containers::open(config).await?;
     leave::remove_containers(&containers).await;
+    leave::close_ways(&containers).await;
     if let Some(network) = &containers.network {
         network.close().await;
     }

@@ -7,6 +7,7 @@ use cluster_agent::{DataPath, NoDataPath, NoStore, Store};
 use cluster_build::{Builder, Turns};
 use cluster_image::{ImageStore, StoreConfig};
 use cluster_network::{HostNetwork, NetworkConfig};
+use cluster_router::Routers;
 use cluster_runtime::{EmbeddedConfig, EmbeddedRuntime, FakeRuntime, LogLimits, Runtime, ShimCommand};
 
 use crate::config::{DaemonConfig, RuntimeKind};
@@ -70,7 +71,7 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
     let runtime = EmbeddedRuntime::open(settings).await.map_err(DaemonError::host("opening the runtime"))?;
     // Not before the runtime has found its containers: their images are in use.
     tokio::spawn(keep_room(images.clone()));
-    let data_path = Arc::new(HostDataPath::start(network.clone()));
+    let data_path = Arc::new(HostDataPath::start(network.clone(), Routers::find(config.socket.with_extension("routers")).await));
     let builder = Builder { images: images.clone(), shim: ShimCommand::default(), tag, turns: Turns::default() };
     builder.clear().await.map_err(DaemonError::host("ending what builds have left"))?;
     let store = Arc::new(store::Store {
@@ -83,13 +84,14 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
     Ok(Containers { runtime: Arc::new(runtime), images, builder, registry, store, network, data_path })
 }
 
-/// Removes unused images while the disk is nearly full, whatever filled it.
+/// Removes unused images while the disk is nearly full, whatever filled it. Gives back the memory that builds and pushes have freed.
 async fn keep_room(images: ImageStore) {
     loop {
         if let Err(error) = images.make_room().await {
             tracing::warn!(%error, "unused images could not be removed");
         }
         tokio::time::sleep(LOOK_AGAIN).await;
+        cluster_runtime::shim::trim();
     }
 }
 

@@ -1,10 +1,16 @@
-//! The data path that the agent sees, over this host's container network and name service.
+//! The data path that the agent sees, over this host's container network, its name service and the router of requests.
 
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use cluster_agent::DataPath;
 use cluster_network::HostNetwork;
-use cluster_types::{NodeNetwork, Version, ViewItems};
+use cluster_router::{Routers, Wanted};
+use cluster_runtime::{LogLine, LogOptions, LogStream};
+use cluster_types::route::RouteTraffic;
+use cluster_types::{Delivery, NodeNetwork, NodeValue, Version, ViewItems};
+use futures::StreamExt as _;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -14,17 +20,21 @@ use crate::names::Names;
 pub(crate) struct HostDataPath {
     network: HostNetwork,
     report: watch::Receiver<NodeNetwork>,
+    routers: Arc<Routers>,
+    _following: AbortOnDropHandle<()>,
     _names: Names,
     _reporting: AbortOnDropHandle<()>,
 }
 
 impl HostDataPath {
     /// Starts the name service over a network that is open, and to tell how both are.
-    pub(crate) fn start(network: HostNetwork) -> Self {
+    pub(crate) fn start(network: HostNetwork, routers: Routers) -> Self {
         let names = Names::start(network.clone());
         let (told, report) = watch::channel(NodeNetwork::default());
-        let reporting = AbortOnDropHandle::new(tokio::spawn(merge(network.report(), names.trouble(), told)));
-        Self { network, report, _names: names, _reporting: reporting }
+        let routers = Arc::new(routers);
+        let reporting = AbortOnDropHandle::new(tokio::spawn(merge(network.report(), [names.trouble(), routers.trouble()], told)));
+        let following = AbortOnDropHandle::new(tokio::spawn(follow(network.clone(), Arc::clone(&routers))));
+        Self { network, report, routers, _following: following, _names: names, _reporting: reporting }
     }
 }
 
@@ -32,26 +42,71 @@ impl HostDataPath {
 impl DataPath for HostDataPath {
     async fn apply(&self, items: &Arc<ViewItems>, version: Version) -> Result<(), String> {
         let (network, items) = (self.network.clone(), Arc::clone(items));
+        let routers = Arc::clone(&self.routers);
         // An agent that stops does not leave a view half applied.
-        let applied = tokio::spawn(async move { network.apply(&items, version).await }).await;
+        let apply = async move {
+            let applied = network.apply(&items, version).await;
+            routers.apply(|| network.view()).await;
+            applied
+        };
+        let applied = tokio::spawn(apply).await;
         applied.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 
     fn report(&self) -> watch::Receiver<NodeNetwork> {
         self.report.clone()
     }
+
+    fn answering(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>> {
+        self.routers.answering()
+    }
+
+    fn certify(&self, certificates: &Delivery<NodeValue>) {
+        self.routers.certify(certificates);
+    }
+
+    async fn traffic(&self, services: Vec<String>) -> Vec<RouteTraffic> {
+        self.routers.traffic(services).await
+    }
+
+    fn requests(&self, service: String, LogOptions { follow, tail, since_ns }: LogOptions) -> LogStream {
+        let lines = Arc::clone(&self.routers).requests(Wanted { service, tail, since_ns }, follow);
+        lines.map(|line| Ok(LogLine { at_ns: line.at_ns, stderr: false, text: line.text.into(), partial: false })).boxed()
+    }
 }
 
-/// Tells how the network is, with what the name service lacks.
-async fn merge(mut network: watch::Receiver<NodeNetwork>, mut names: watch::Receiver<Option<String>>, told: watch::Sender<NodeNetwork>) {
+/// Brings the router what this host changes in its view by itself: it leaves out hosts that do not answer, and begins with the view that it had.
+async fn follow(network: HostNetwork, routers: Arc<Routers>) {
+    let mut views = network.views();
+    // A view that could not be saved is no reason to end a routers that has one.
+    if !network.view().is_empty() {
+        views.mark_changed();
+    }
+    let following = async {
+        while views.changed().await.is_ok() {
+            routers.apply(|| network.view()).await;
+        }
+    };
+    tokio::join!(following, routers.keep());
+}
+
+/// Tells how the network is, with what the name service and the router lack.
+async fn merge(
+    mut network: watch::Receiver<NodeNetwork>,
+    mut others: [watch::Receiver<Option<String>>; 2],
+    told: watch::Sender<NodeNetwork>,
+) {
     loop {
         let mut now = network.borrow_and_update().clone();
-        let troubles: Vec<String> = [now.trouble.take(), names.borrow_and_update().clone()].into_iter().flatten().collect();
+        let said = others.iter_mut().map(|other| other.borrow_and_update().clone());
+        let troubles: Vec<String> = std::iter::once(now.trouble.take()).chain(said).flatten().collect();
         now.trouble = (!troubles.is_empty()).then(|| troubles.join("; "));
         told.send_if_modified(|before| std::mem::replace(before, now.clone()) != now);
+        let [names, routers] = &mut others;
         tokio::select! {
             Ok(()) = network.changed() => {}
             Ok(()) = names.changed() => {}
+            Ok(()) = routers.changed() => {}
             else => return,
         }
     }
@@ -65,8 +120,9 @@ mod tests {
     async fn a_report_has_the_troubles_of_both() {
         let (network, network_said) = watch::channel(NodeNetwork { repairs: 1, ..NodeNetwork::default() });
         let (names, names_said) = watch::channel(None);
+        let (routers, router_said) = watch::channel(None);
         let (told, mut report) = watch::channel(NodeNetwork::default());
-        let merging = AbortOnDropHandle::new(tokio::spawn(merge(network_said, names_said, told)));
+        let merging = AbortOnDropHandle::new(tokio::spawn(merge(network_said, [names_said, router_said], told)));
         assert_eq!(report.wait_for(|report| report.repairs == 1).await.unwrap().trouble, None);
         names.send_replace(Some("no names".to_owned()));
         assert!(report.wait_for(|report| report.trouble.as_deref() == Some("no names")).await.is_ok());
@@ -74,7 +130,7 @@ mod tests {
         assert!(report.wait_for(|report| report.trouble.as_deref() == Some("no way; no names")).await.is_ok());
         names.send_replace(None);
         assert!(report.wait_for(|report| report.trouble.as_deref() == Some("no way")).await.is_ok());
-        drop((network, names));
+        drop((network, names, routers));
         merging.await.unwrap();
     }
 }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use cluster_types::Version;
+use cluster_types::{Delivery, Version};
 
 use crate::containers::Containers;
 use crate::error::DaemonError;
@@ -30,7 +30,7 @@ pub(crate) async fn leave(host: &Host, member: Member, force: bool) -> Result<()
 /// Removes all that there is of the cluster on this host. What stays is logged.
 pub(crate) async fn vanish(host: &Host) {
     remove_containers(&host.containers).await;
-    close_ways(host).await;
+    close_ways(&host.containers).await;
     if let Err(error) = forget(host) {
         tracing::error!(%error, "not everything of the old cluster could be removed");
     }
@@ -45,9 +45,10 @@ pub(crate) async fn remove_containers(containers: &Containers) {
     }
 }
 
-/// A node of no cluster has an empty view: no overlay, no published ports, no routes to other nodes.
-async fn close_ways(host: &Host) {
-    if let Err(error) = host.containers.data_path.apply(&Arc::default(), Version::default()).await {
+/// A node of no cluster has an empty view: no overlay, no published ports, no routes to other nodes, no router.
+pub(crate) async fn close_ways(containers: &Containers) {
+    containers.data_path.certify(&Delivery { full: true, ..Delivery::default() });
+    if let Err(error) = containers.data_path.apply(&Arc::default(), Version::default()).await {
         tracing::warn!(%error, "not everything of the old cluster's network could be removed");
     }
 }

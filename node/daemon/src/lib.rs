@@ -46,6 +46,7 @@ mod successor;
 mod tags;
 
 pub use clear::clear;
+pub use cluster_router::process as router;
 pub use config::{ConfigError, DaemonConfig, Settings};
 pub use daemon::run;
 pub use error::DaemonError;

@@ -8,6 +8,7 @@ mod health;
 mod manager;
 mod page;
 mod process;
+mod routes;
 mod server;
 mod swarm;
 
@@ -83,7 +84,9 @@ impl Monitor {
         let (part, mut page) = (self.part().await, Page::default());
         process::write(&mut page);
         agent::write(&mut page, &self.daemon.host, part.as_ref()).await;
-        manager::write(&mut page, part.as_ref().and_then(|part| part.raft.as_ref()));
+        let raft = part.as_ref().and_then(|part| part.raft.as_ref());
+        manager::write(&mut page, raft);
+        routes::write(&mut page, &self.daemon.host.containers.data_path.traffic(Vec::new()).await, raft);
         page.into_text().into()
     }
 

@@ -187,6 +187,12 @@ impl HostNetwork {
         Arc::clone(&self.shared.view.borrow())
     }
 
+    /// The same, and each later one.
+    #[must_use]
+    pub fn views(&self) -> watch::Receiver<Arc<ViewItems>> {
+        self.shared.view.subscribe()
+    }
+
     /// Removes everything: no interface, rule, route or namespace of this daemon stays.
     pub async fn close(&self) {
         let mut state = self.shared.state.lock().await;

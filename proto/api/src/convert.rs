@@ -5,6 +5,7 @@
 //! missing message, an id or number that does not fit is an error that names the field. Whether a value makes sense is not judged here.
 
 mod assignment;
+mod certificate;
 mod container;
 mod health;
 mod isolation;
@@ -16,6 +17,7 @@ mod network_view;
 mod node;
 mod placement;
 mod rollout;
+mod route;
 mod service;
 mod spec;
 mod task;

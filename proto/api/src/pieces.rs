@@ -1,6 +1,7 @@
 //! Cuts deliveries into messages that stay below the size limit (failures F4). Who hears them gathers them with [`Delivery::gather`].
 
 use cluster_types::limits::MESSAGE_BYTES;
+use cluster_types::route::RouteTraffic;
 use cluster_types::{Delivery, ImageAhead, NodeValue, TaskAssignment, Version, ViewItem};
 use prost::Message;
 
@@ -9,7 +10,7 @@ use crate::pb;
 /// Leaves room for the stamp and the frame, and for one spec of the largest size beside others.
 const PIECE_BYTES: usize = MESSAGE_BYTES * 3 / 4;
 /// Endpoints of a service in one item: with the longest host names they take two thirds of a piece.
-const MOST_ENDPOINTS: usize = 5_000;
+const MOST_ENDPOINTS: usize = 4_000;
 /// Bytes of a secret or config in one item.
 const VALUE_BYTES: usize = PIECE_BYTES / 2;
 /// What a message costs beside its own bytes.
@@ -29,7 +30,7 @@ pub fn assignments(delivery: &Delivery<TaskAssignment>) -> Vec<pb::Assignments> 
 pub fn network(delivery: &Delivery<ViewItem>, version: Version) -> Vec<pb::NetworkPiece> {
     let parts = |item: &ViewItem| match item {
         ViewItem::Service(service) => service.parts(MOST_ENDPOINTS).into_iter().map(|part| (&ViewItem::Service(part)).into()).collect(),
-        ViewItem::Own(_) | ViewItem::Peer(_) | ViewItem::Network(_) => vec![item.into()],
+        ViewItem::Own(_) | ViewItem::Peer(_) | ViewItem::Network(_) | ViewItem::Routing(_) => vec![item.into()],
     };
     let put = delivery.put.iter().flat_map(|item| parts(item));
     let message = |Piece { full, more, put, remove }| pb::NetworkPiece { full, more, version: version.0, put, remove };
@@ -55,6 +56,13 @@ pub fn ahead(delivery: &Delivery<ImageAhead>) -> Vec<pb::AheadPiece> {
     let message = |Piece { full, more, put, remove }| pb::AheadPiece { full, more, put, remove };
     let put = delivery.put.iter().map(|image| (&**image).into());
     cut(delivery.full, delivery.remove.iter().map(ToString::to_string), put).into_iter().map(message).collect()
+}
+
+/// As much of what a router has counted as one message takes, the busiest routes first: some 8,000.
+#[must_use]
+pub fn traffic(mut all: Vec<RouteTraffic>) -> Vec<pb::RouteTraffic> {
+    all.sort_by_key(|traffic| std::cmp::Reverse(traffic.answers.count()));
+    cut::<_, ()>(false, std::iter::empty(), all.into_iter().map(Into::into)).into_iter().next().map(|first| first.put).unwrap_or_default()
 }
 
 /// What each message of a delivery has: `full` is on the first of a whole set, `more` on all but the last.

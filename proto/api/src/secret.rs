@@ -16,6 +16,7 @@ macro_rules! hidden {
 
 hidden!(InitResponse, UnlockRequest, UpdateClusterResponse, GetUnlockKeyResponse);
 hidden!(CreateValueRequest, WriteValueRequest, NodeValue, Hello, SetLoginRequest, FindLoginResponse);
+hidden!(ImportCertificateRequest, SetIssuerRequest);
 
 #[cfg(test)]
 mod tests {

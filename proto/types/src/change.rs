@@ -143,6 +143,15 @@ pub enum ServiceStep {
         /// Who, and why.
         author: Author,
     },
+    /// The leader has compared the canaries' answers with the others'. Rejected when these canaries wait no longer.
+    Judge {
+        /// The spec version of the update.
+        target: Version,
+        /// What it came to, with the figures.
+        verdict: String,
+        /// Whether the update goes on.
+        promotes: bool,
+    },
 }
 
 /// A change of one field of a network.

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 /// A thing that nodes are told of.
 pub trait Delivered: Clone + Eq {
     /// What it is found by.
@@ -24,7 +26,8 @@ pub trait Delivered: Clone + Eq {
 pub type Items<T> = BTreeMap<<T as Delivered>::Key, Arc<T>>;
 
 /// Old set to new set. `full` replaces the whole set by `put`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(bound(serialize = "T: Serialize, T::Key: Serialize", deserialize = "T: Deserialize<'de>, T::Key: Deserialize<'de>"))]
 pub struct Delivery<T: Delivered> {
     /// Whether `put` is the whole set.
     pub full: bool,

@@ -77,7 +77,7 @@ impl ServiceStep {
             Self::Endpoint(endpoint) => service.endpoint = endpoint.clone(),
             Self::Job(job) => service.job = Some(job.clone()),
             Self::Unplaced(unplaced) => service.unplaced.clone_from(unplaced),
-            Self::RollBack { .. } | Self::Renew { .. } | Self::Steer(..) => {}
+            Self::RollBack { .. } | Self::Renew { .. } | Self::Steer(..) | Self::Judge { .. } => {}
         }
     }
 }

@@ -35,8 +35,10 @@ impl Format {
     pub const IMAGES: Self = Self(10);
     /// Images that came from outside, and who the cluster is there.
     pub const ORIGINS: Self = Self(11);
+    /// Routes, their certificates, and canaries that are judged by their requests.
+    pub const ROUTES: Self = Self(12);
     /// What this build knows.
-    pub const NEWEST: Self = Self::ORIGINS;
+    pub const NEWEST: Self = Self::ROUTES;
 
     /// Whether all builds know it.
     #[must_use]
@@ -58,6 +60,7 @@ impl Change {
             Self::Named(_, NamedStep::Write { data, .. }) if data.bytes().is_empty() => Format::FILLED,
             Self::Named(..) | Self::Service(_, ServiceStep::Renew { .. }) => Format::VALUES,
             Self::Task(_, TaskStep::Beside(_)) => Format::NETWORKS,
+            Self::Service(_, ServiceStep::Judge { .. }) => Format::ROUTES,
             Self::Remove { .. } | Self::Task(..) | Self::Node(..) | Self::Service(..) | Self::Network(..) => Format::FIRST,
         }
     }
@@ -86,6 +89,7 @@ impl Named {
             Content::Volume(volume) if volume.has_moved() => Format::MOVES,
             Content::Volume(_) => Format::VOLUMES,
             Content::Login(_) => Format::ORIGINS,
+            Content::Certificate(_) | Content::Issuer(_) | Content::Routing(_) => Format::ROUTES,
             Content::Manifest(manifest) if manifest.origin.is_some() => Format::ORIGINS,
             Content::Manifest(_) | Content::Tag(_) => Format::IMAGES,
         }
@@ -108,6 +112,7 @@ impl ServiceSpec {
         let has_volume = container.mounts.iter().any(|mount| matches!(mount.kind, MountKind::Volume(_)));
         let asks = self.task.sidecar_of().is_some() || self.task.networks.iter().any(|attachment| attachment.address.is_some());
         let words = [
+            (!self.routes.is_empty(), Format::ROUTES),
             (asks, Format::NETWORKS),
             (container.has_options() || self.ports.iter().any(|port| port.address.is_some()), Format::OPTIONS),
             (container.values.iter().any(|value| value.fills), Format::FILLED),

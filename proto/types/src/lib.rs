@@ -10,6 +10,7 @@ pub mod assignment;
 #[cfg(feature = "bugs")]
 pub mod bug;
 pub mod bytes;
+pub mod certificate;
 pub mod change;
 pub mod cluster;
 pub mod constraint;
@@ -36,6 +37,7 @@ pub mod node;
 pub mod object;
 pub mod placement;
 pub mod rollout;
+pub mod route;
 pub mod service;
 pub mod spec;
 pub mod stack;
@@ -51,6 +53,7 @@ pub mod volume;
 pub use access::{Access, AccessToken, Permit};
 pub use ahead::ImageAhead;
 pub use assignment::{Assignments, SessionStamp, TaskAssignment};
+pub use certificate::{Certificate, Issuer};
 pub use change::{Change, Entry, EntryMode, NamedStep, NetworkStep, NodeStep, Rejection, ServiceStep, TaskStep};
 pub use cluster::{CaRoot, Cluster, JoinSecret, JoinSecrets, Sealing};
 pub use constraint::Constraint;
@@ -71,11 +74,15 @@ pub use network::{
     BlockOwner, DEFAULT_NETWORK, DEFAULT_NETWORK_NAME, Endpoint, EndpointAffinity, EndpointMode, EndpointSpec, NamedAttachment, Network,
     NetworkAttachment, NetworkPool, NetworkSpec, NodeNetwork, TaskAddress,
 };
-pub use network_view::{EndpointView, NetworkView, OwnView, PeerView, ServiceNetworkView, ServiceView, ViewItem, ViewItems, ViewKey};
+pub use network_view::{
+    Canary, EndpointView, NetworkView, OwnView, PeerView, Replica, RoutesView, RoutingView, ServiceNetworkView, ServiceView, ViewItem,
+    ViewItems, ViewKey,
+};
 pub use node::{ManagerSeat, Node, NodeDescription, NodeState, NodeStatus, Platform};
 pub use object::{Meta, Object, ObjectKey, ObjectKind, Version};
 pub use placement::{Affinity, AffinityTarget, GenericGrant, GenericNeeds, GenericPool, GenericPools, NodeLoss, Placement, Ranking};
 pub use rollout::{Author, FailureAction, Ratio, Revision, Scaling, Steer, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus};
+pub use route::{Route, Routing, Scheme};
 pub use service::{Service, Unplaced};
 pub use spec::{
     Availability, Condition, ContainerSpec, Dependency, DrainSpec, HOST_GATEWAY, Limits, Mount, MountKind, NetworkMode, NodeSpec, Protocol,

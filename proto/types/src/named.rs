@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Author, Login, Manifest, Meta, NamedId, Permit, Tag, ValueKind, Values, Volume};
+use crate::{Author, Certificate, Issuer, Login, Manifest, Meta, NamedId, Permit, Routing, Tag, ValueKind, Values, Volume};
 
 /// What a user keeps under a name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +40,12 @@ pub enum Content {
     Tag(Tag),
     /// A user of a registry outside.
     Login(Login),
+    /// The certificate for a name of routes.
+    Certificate(Box<Certificate>),
+    /// An authority that such certificates are ordered from.
+    Issuer(Box<Issuer>),
+    /// What holds for all routes.
+    Routing(Routing),
 }
 
 /// The kinds of named objects.
@@ -57,6 +63,12 @@ pub enum NamedKind {
     Tag,
     /// Users of registries outside.
     Login,
+    /// Certificates of routes.
+    Certificate,
+    /// Authorities for these.
+    Issuer,
+    /// What holds for all routes.
+    Routing,
 }
 
 impl Content {
@@ -70,6 +82,9 @@ impl Content {
             Self::Manifest(_) => NamedKind::Manifest,
             Self::Tag(_) => NamedKind::Tag,
             Self::Login(_) => NamedKind::Login,
+            Self::Certificate(_) => NamedKind::Certificate,
+            Self::Issuer(_) => NamedKind::Issuer,
+            Self::Routing(_) => NamedKind::Routing,
         }
     }
 }
@@ -96,6 +111,9 @@ only! {
     "The manifest" manifest Manifest(Manifest);
     "The tag" tag Tag(Tag);
     "The user of a registry" login Login(Login);
+    "The certificate" certificate Certificate(Certificate);
+    "The authority" issuer Issuer(Issuer);
+    "What holds for all routes" routing Routing(Routing);
 }
 
 impl Named {
@@ -123,6 +141,9 @@ impl NamedKind {
             Self::Manifest => "manifest",
             Self::Tag => "image",
             Self::Login => "login",
+            Self::Certificate => "certificate",
+            Self::Issuer => "issuer",
+            Self::Routing => "routing",
         }
     }
 }

@@ -3,11 +3,15 @@
 //! A pure function of the replicated state (`decide::network_view`), sent to each node as a full set and then as differences, and applied
 //! there as a whole. Its items are found by key, so that one change costs one item.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Delivered, EndpointAffinity, EndpointMode, Items, NetworkId, NetworkPool, NodeId, PublishedPort, ServiceId, Subnet};
+use crate::{
+    Delivered, EndpointAffinity, EndpointMode, Items, NetworkId, NetworkPool, NodeId, PublishedPort, Ratio, Route, Routing, ServiceId,
+    Subnet,
+};
 
 /// Names one item of a view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -20,6 +24,8 @@ pub enum ViewKey {
     Network(NetworkId),
     /// A service.
     Service(ServiceId),
+    /// What holds for all routes.
+    Routing,
 }
 
 /// One item of a view.
@@ -31,8 +37,10 @@ pub enum ViewItem {
     Peer(PeerView),
     /// A network that has a task on this node.
     Network(NetworkView),
-    /// A service that has a published port, or is in a network that has a task on this node.
+    /// A service that has a published port or a route, or is in a network that has a task on this node.
     Service(ServiceView),
+    /// What holds for all routes; absent when there is nothing to say.
+    Routing(RoutingView),
 }
 
 /// What a node is in the overlay.
@@ -83,10 +91,44 @@ pub struct ServiceView {
     pub mode: EndpointMode,
     /// Which task a client's further connections go to.
     pub affinity: EndpointAffinity,
-    /// Its networks that have a task on this node. The first network of a service that publishes ports is always here.
+    /// Its networks that have a task on this node. The first network of a service that the world reaches is always here.
     pub networks: Vec<ServiceNetworkView>,
     /// Its ingress ports; they lead to the endpoints of the first network.
     pub ports: Vec<PublishedPort>,
+    /// The requests of the world that are for it; they lead there too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub routes: Option<RoutesView>,
+}
+
+/// What a router must know of a service beside its endpoints.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct RoutesView {
+    /// Its routes.
+    pub list: Vec<Route>,
+    /// Whether it is to have no replica, so that no request waits for one.
+    pub is_stopped: bool,
+    /// Which replicas get a set share of the requests.
+    pub canary: Option<Canary>,
+}
+
+/// The new replicas of an update that waits to be promoted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Canary {
+    /// They are of this revision or a later one.
+    pub revision: u64,
+    /// Their share of the clients.
+    pub share: Ratio,
+}
+
+/// What a router must know beside the services.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct RoutingView {
+    /// What operators have set.
+    pub routing: Routing,
+    /// What an authority is answered when it looks, by the name that a certificate is ordered for.
+    pub challenges: BTreeMap<String, String>,
+    /// Whether this node answers for no route.
+    pub is_off: bool,
 }
 
 /// A service in one of its networks.
@@ -109,6 +151,18 @@ pub struct EndpointView {
     pub address: Ipv4Addr,
     /// Its host name, such as `web.3`.
     pub hostname: String,
+    /// Only of services that have routes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<Replica>,
+}
+
+/// What a router must know of an endpoint.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Replica {
+    /// Where it runs.
+    pub node: NodeId,
+    /// The number of the revision that it was made of.
+    pub revision: u64,
 }
 
 /// A view, or what a node has gathered of one.
@@ -123,6 +177,7 @@ impl Delivered for ViewItem {
             Self::Peer(peer) => ViewKey::Peer(peer.node),
             Self::Network(network) => ViewKey::Network(network.id),
             Self::Service(service) => ViewKey::Service(service.id),
+            Self::Routing(_) => ViewKey::Routing,
         }
     }
 

@@ -119,6 +119,14 @@ pub struct NodeStatus {
     pub restarting: bool,
 }
 
+impl NodeSpec {
+    /// Whether the node answers for routes, and gets their keys.
+    #[must_use]
+    pub fn routes(&self) -> bool {
+        self.labels.get(crate::route::ROUTER_LABEL).is_none_or(|value| value != "off")
+    }
+}
+
 impl Node {
     /// Whether new tasks may be placed here: it is there and takes them.
     #[must_use]

@@ -73,6 +73,20 @@ pub struct UpdateConfig {
     pub progress_deadline: Duration,
     /// The first so many places are updated, then the update waits to be promoted; 0 does not wait.
     pub canary: u64,
+    /// The share of the clients of routes that the canaries get; that of any other replica when absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub canary_share: Option<Ratio>,
+    /// For so long the canaries' answers are compared with the others'; then they are promoted or taken back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub judge: Option<Duration>,
+}
+
+impl UpdateConfig {
+    /// The same with the canaries of another.
+    #[must_use]
+    pub fn with_canaries_of(self, other: Self) -> Self {
+        Self { canary: other.canary, canary_share: other.canary_share, judge: other.judge, ..self }
+    }
 }
 
 impl Default for UpdateConfig {
@@ -86,6 +100,8 @@ impl Default for UpdateConfig {
             max_failure_ratio: Ratio(0),
             progress_deadline: Duration::from_secs(600),
             canary: 0,
+            canary_share: None,
+            judge: None,
         }
     }
 }
@@ -139,6 +155,9 @@ pub struct UpdateStatus {
     /// Whether its first batch has shown that its tasks live: before that no other place is touched.
     #[serde(default)]
     pub proven: bool,
+    /// What the comparison of its canaries came to, with the figures.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verdict: Option<String>,
 }
 
 impl UpdateStatus {

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Author, Endpoint, JobStatus, Meta, Revision, ServiceId, ServiceSpec, Task, TaskState, Timestamp, UpdateStatus, Version};
+use crate::{
+    Author, Endpoint, JobStatus, Meta, Revision, ServiceId, ServiceSpec, Task, TaskState, Timestamp, UpdateState, UpdateStatus, Version,
+};
 
 /// A service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +64,27 @@ impl Service {
             job: None,
             unplaced: Vec::new(),
         }
+    }
+
+    /// The number of the revision that a spec version belongs to; that of the oldest for one that is forgotten.
+    #[must_use]
+    pub fn revision_of(&self, version: Version) -> u64 {
+        // A revision names the last version that it was scaled to.
+        self.history.iter().find(|revision| revision.spec_version >= version).map_or(0, |revision| revision.number)
+    }
+
+    /// Whether its canaries wait for the leader's verdict.
+    #[must_use]
+    pub fn awaits_verdict(&self) -> bool {
+        let waits =
+            |update: &UpdateStatus| update.state == UpdateState::Canary && update.target == self.spec_version && update.verdict.is_none();
+        self.spec.update.judge.is_some() && self.update.as_ref().is_some_and(waits)
+    }
+
+    /// Whether every host lets the world in to it: through a port, or a route.
+    #[must_use]
+    pub fn faces_world(&self) -> bool {
+        !self.endpoint.ports.is_empty() || !self.spec.routes.is_empty()
     }
 
     /// Why a task of it finds no node, when that is the reason of all that are like it.

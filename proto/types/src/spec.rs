@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    DEFAULT_NETWORK, EndpointSpec, GenericNeeds, HealthSpec, Isolation, Logging, NetworkAttachment, NetworkId, NodeLoss, Placement,
+    DEFAULT_NETWORK, EndpointSpec, GenericNeeds, HealthSpec, Isolation, Logging, NetworkAttachment, NetworkId, NodeLoss, Placement, Route,
     Schedule, Timestamp, UpdateConfig, ValueMount, VolumeMount,
 };
 
@@ -117,6 +117,9 @@ pub struct ServiceSpec {
     /// What must have happened in other services before a task of it is placed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub depends_on: Vec<Dependency>,
+    /// Which requests of the world lead to it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<Route>,
 }
 
 /// Something that must have happened in another service.
@@ -226,6 +229,7 @@ impl Default for ServiceSpec {
             ports: Vec::new(),
             endpoint: EndpointSpec::default(),
             depends_on: Vec::new(),
+            routes: Vec::new(),
         }
     }
 }

@@ -63,11 +63,12 @@ fn boards_and_alerts_ask_for_what_a_daemon_tells() {
     let (status, why) = get(&monitors, "/healthz");
     assert_eq!((status.as_str(), why.as_str()), ("HTTP/1.1 503 Service Unavailable", "this host is in no cluster\n"));
     daemon.ok(&["init", "--advertise-addr", &daemon.address]);
-    daemon.ok(&["service", "create", "--name", "web", "--replicas", "3", "nginx"]);
+    daemon.ok(&["service", "create", "--name", "web", "--replicas", "3", "--route", "https://web.test", "nginx"]);
     assert_eq!(get(&monitors, "/healthz"), ("HTTP/1.1 200 OK".to_owned(), "ok\n".to_owned()));
     assert!(get(&monitors, "/").0.contains("404") && get(&monitors, "/metrics/").0.contains("404"));
 
     daemon.until("the page is of now", || get(&monitors, "/metrics").1.contains("cluster_service_serving_tasks{service=\"web\"} 3\n"));
+    daemon.until("a certificate is missed", || get(&monitors, "/metrics").1.contains("{name=\"web.test\"} 0\n"));
     let page = get(&monitors, "/metrics").1;
     for line in ["swarm_manager_nodes{state=\"ready\"} 1", "swarm_manager_tasks_total{state=\"running\"} 3", "cluster_raft_leader 1"] {
         assert!(page.lines().any(|told| told == line), "{line}\n{page}");

@@ -235,6 +235,8 @@ fn help_lists_the_commands() {
       commit        Make an image of what a container has changed of its own
       port-forward  Reach ports of a container from this host
       network       Networks: what containers reach each other through
+      route         See which requests of the world lead where
+      certificate   Certificates of routes, and whom they are ordered from
       deploy        Deploy the application of a compose file: all of it at once
       plan          Show what a deploy would change
       down          Remove the application of a compose file

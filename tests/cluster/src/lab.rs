@@ -369,7 +369,7 @@ pub fn demo() -> Answer {
 }
 
 /// The project's root.
-fn root() -> &'static Path {
+pub(crate) fn root() -> &'static Path {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     here.ancestors().nth(2).expect("the project's root")
 }

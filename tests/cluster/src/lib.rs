@@ -19,6 +19,7 @@ pub mod report;
 mod ssh;
 pub mod terminal;
 pub mod traffic;
+pub mod world;
 pub mod wrk;
 
 pub use chance::Chance;

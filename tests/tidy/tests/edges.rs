@@ -20,6 +20,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // Content and the API over it. What the cluster knows reaches it through a trait.
     ("cluster-registry", &["cluster-types"]),
     ("cluster-network", &["cluster-types"]),
+    // Requests of the world. It gets the network view, and needs nothing of the kernel's part in it.
+    ("cluster-router", &["cluster-types"]),
     ("cluster-runtime", &["cluster-types", "cluster-image", "cluster-network"]),
     ("cluster-agent", &["cluster-types", "cluster-api", "cluster-task", "cluster-runtime"]),
     (
@@ -34,6 +36,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "cluster-image",
             "cluster-network",
             "cluster-registry",
+            "cluster-router",
             "cluster-runtime",
             "cluster-agent",
         ],

@@ -11,7 +11,7 @@ const FLOORS: &[&[&str]] = &[
     &["manager"],
     &["leader"],
     &["control", "dispatcher"],
-    &["ca", "forward", "logs", "register", "relay", "seat", "usage"],
+    &["acme", "ca", "forward", "logs", "register", "relay", "seat", "usage"],
     &["core"],
     &["chronicle", "looks", "reports"],
     &["config", "questions", "sessions"],

@@ -6,7 +6,7 @@ use cluster_tidy::sources;
 const SAID_BY_NODES: [&str; 8] =
     ["ContainerStatus", "NodeDescription", "NodeNetwork", "NodeStatus", "Platform", "PortBinding", "TaskHealth", "TaskStatus"];
 /// What only goes between managers and nodes, or is kept by one node.
-const NOT_OF_THE_STATE: [&str; 6] = ["assignment", "constraint", "container", "edition", "image", "network_view"];
+const NOT_OF_THE_STATE: [&str; 8] = ["assignment", "constraint", "container", "delivery", "edition", "image", "network_view", "traffic"];
 
 #[test]
 fn an_unknown_field_of_the_state_is_refused() {

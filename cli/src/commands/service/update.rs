@@ -68,7 +68,7 @@ impl Update {
     async fn alone(&self, client: &Client, networks: &NetworkIds) -> Result<(), Failure> {
         let old = client.one::<ServiceView>(&self.service).await?;
         let mut new = edit(&self.flags, networks, old.spec())?;
-        new.update.canary = old.spec().update.canary;
+        new.update = new.update.with_canaries_of(old.spec().update);
         if new == **old.spec() { Ok(()) } else { Err(Failure::usage("no other change goes with --rollback")) }
     }
 }

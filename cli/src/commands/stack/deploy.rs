@@ -62,6 +62,8 @@ pub(crate) async fn deploy(client: &Client, mut stack: Stack, how: &How) -> Resu
     if planned.steps.is_empty() {
         return if how.no_prune { Ok(()) } else { sweep::sweep(client, stack).await };
     }
+    let warn = |warning: &String| print::words(&format!("warning: {warning}"));
+    planned.warnings.iter().for_each(warn);
     if !how.yes && terminal::is_input() && !terminal::agrees(client, "Go on?")? {
         return Err(Failure::usage("not deployed").exit(Exit::Error).note("Nothing was changed."));
     }
@@ -74,7 +76,7 @@ pub(crate) async fn deploy(client: &Client, mut stack: Stack, how: &How) -> Resu
     }
     let request = pb::DeployStackRequest { seen: planned.index, message: how.message.clone(), ..request(stack, how.no_prune) };
     let done = answer(client.control().deploy_stack(request)).await?;
-    done.warnings.iter().for_each(|warning| print::words(&format!("warning: {warning}")));
+    done.warnings.iter().filter(|warning| !planned.warnings.contains(warning)).for_each(warn);
     if how.wait.detached() {
         return Ok(());
     }

@@ -23,6 +23,8 @@ impl Plan {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let stack = self.files.stack()?;
         let values = changed(client, &stack).await?;
-        print::data(&render::plan(&stack.name, &plan(client, &stack, &values, self.no_prune).await?))
+        let planned = plan(client, &stack, &values, self.no_prune).await?;
+        planned.warnings.iter().for_each(|warning| print::words(&format!("warning: {warning}")));
+        print::data(&render::plan(&stack.name, &planned))
     }
 }

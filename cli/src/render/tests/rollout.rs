@@ -292,7 +292,7 @@ fn why_a_task_has_no_node_is_a_table_of_verdicts() {
     n1     1      fits
     n2     -      is down
     ");
-    insta::assert_snapshot!(why::object(&more).to_string(), @r#"{"Failure":"","Node":"","NodeID":"","Nodes":[{"Fits":true,"Hostname":"n1","ID":"","Rank":1,"Verdict":"fits"},{"Fits":false,"Hostname":"n2","ID":"","Rank":0,"Verdict":"is down"}],"Remedies":[],"Service":"web","ServiceID":"","Task":"","TaskID":"","Waiting":0}"#);
+    insta::assert_snapshot!(why::object(&more).to_string(), @r#"{"Failure":"","Node":"","NodeID":"","Nodes":[{"Fits":true,"Hostname":"n1","ID":"","Rank":1,"Verdict":"fits"},{"Fits":false,"Hostname":"n2","ID":"","Rank":0,"Verdict":"is down"}],"Remedies":[],"Routes":[],"Service":"web","ServiceID":"","Task":"","TaskID":"","Waiting":0}"#);
 }
 
 #[test]

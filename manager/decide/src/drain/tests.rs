@@ -17,6 +17,10 @@ fn draining() -> (Testbed, TaskId) {
     (bed, task)
 }
 
+fn traffic(applied: &Applied) -> Traffic {
+    Traffic { applied: applied.clone(), ..Traffic::default() }
+}
+
 fn all_at(bed: &Testbed, version: u64) -> Applied {
     bed.view().nodes().map(|node| (node.id, Version(version))).collect()
 }
@@ -26,7 +30,7 @@ fn a_task_is_held_until_every_node_knows() {
     let (bed, task) = draining();
     let (view, index) = (bed.view(), bed.view().index().0);
     let mut applied = all_at(&bed, index);
-    let look = |applied: &Applied, node| held(&view, node_id(node), applied, bed.now, GRACE);
+    let look = |applied: &Applied, node| held(&view, node_id(node), &traffic(applied), bed.now, GRACE);
     assert_eq!(look(&applied, 1), (BTreeSet::new(), None));
     applied.insert(node_id(3), Version(index - 1));
     assert_eq!(look(&applied, 1), (BTreeSet::from([task]), Some(bed.now.plus(GRACE))));
@@ -36,16 +40,36 @@ fn a_task_is_held_until_every_node_knows() {
 }
 
 #[test]
+fn a_task_answers_what_it_has_but_not_for_ever() {
+    let (bed, task) = draining();
+    let view = bed.view();
+    let answering = BTreeSet::from([view.task(task).unwrap().addresses[0].address]);
+    let traffic = Traffic { applied: all_at(&bed, view.index().0), answering };
+    let look = |later: u64| held(&view, node_id(1), &traffic, bed.now.plus(Duration::from_secs(later)), GRACE);
+    assert_eq!(look(0), (BTreeSet::from([task]), Some(bed.now.plus(drain_limit(&[]) + GRACE))));
+    assert_eq!(look(30).0.len(), 1);
+    assert_eq!(look(30 + GRACE.as_secs()).0.len(), 0);
+}
+
+#[test]
+fn a_router_that_is_not_heard_may_have_requests_for_the_whole_drain() {
+    let (mut bed, task) = draining();
+    bed.update(bed.view().task(task).unwrap().service, |spec| spec.routes.extend("http://a,drain=1h".parse()));
+    let (_, until) = held(&bed.view(), node_id(1), &Traffic::default(), bed.now, GRACE);
+    assert_eq!(until, Some(bed.now.plus(Duration::from_secs(3_600) + GRACE)));
+}
+
+#[test]
 fn a_node_that_is_down_is_not_waited_for_and_holds_nothing() {
     let (mut bed, _) = draining();
     let mut applied = all_at(&bed, bed.view().index().0);
     applied.remove(&node_id(3));
     bed.set_node(3, NodeState::Disconnected);
-    assert_eq!(held(&bed.view(), node_id(1), &applied, bed.now, GRACE).0.len(), 1, "it may still send traffic");
+    assert_eq!(held(&bed.view(), node_id(1), &traffic(&applied), bed.now, GRACE).0.len(), 1, "it may still send traffic");
     bed.set_node(3, NodeState::Down);
-    assert!(held(&bed.view(), node_id(1), &applied, bed.now, GRACE).0.is_empty());
+    assert!(held(&bed.view(), node_id(1), &traffic(&applied), bed.now, GRACE).0.is_empty());
     bed.set_node(1, NodeState::Down);
-    assert!(held(&bed.view(), node_id(1), &Applied::new(), bed.now, GRACE).0.is_empty());
+    assert!(held(&bed.view(), node_id(1), &Traffic::default(), bed.now, GRACE).0.is_empty());
 }
 
 #[test]
@@ -58,7 +82,7 @@ fn a_task_without_a_network_stops_at_once() {
     bed.remove(cluster_types::ObjectKey::Service(alone));
     bed.pass();
     assert!(bed.view().tasks().all(|task| task.desired > DesiredState::Running && task.status.state == TaskState::Running));
-    assert!(held(&bed.view(), node_id(1), &Applied::new(), bed.now, GRACE).0.is_empty());
+    assert!(held(&bed.view(), node_id(1), &Traffic::default(), bed.now, GRACE).0.is_empty());
 }
 
 proptest! {
@@ -72,7 +96,7 @@ proptest! {
         let applied: Applied = (1..=3).map(node_id).zip(applied.into_iter().map(Version)).collect();
         let all_know = applied.values().all(|version| *version >= changed);
         let now = Timestamp((since.0 + later).saturating_sub(earlier));
-        let (held, look_again) = held(&view, node_id(1), &applied, now, GRACE);
+        let (held, look_again) = held(&view, node_id(1), &traffic(&applied), now, GRACE);
         prop_assert!(held.is_empty() || (!all_know && now < since.plus(GRACE)));
         prop_assert_eq!(look_again, (!held.is_empty()).then(|| since.plus(GRACE)));
         // A clock that was far ahead holds nothing up.

@@ -6,7 +6,7 @@ use cluster_state::View;
 use cluster_types::{BlockOwner, Event, EventKind, Network, NetworkId, Node, NodeId, Object, Service, Task, bug};
 
 use super::fabric::node_is_ready;
-use super::{is_attached, takes_traffic};
+use super::{is_attached, routing, takes_traffic};
 
 /// Nodes whose view may be another now.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +52,7 @@ pub fn concerns(event: &Event, view: &View) -> Concerned {
     let after = event.after();
     let before = event.before.as_ref();
     match &event.object {
+        Object::Named(_) if routing::is_changed_by(event) => Concerned::All,
         Object::Named(_) => Concerned::nobody(),
         Object::Cluster(_) => {
             if event.kind == EventKind::Created {
@@ -70,7 +71,7 @@ pub fn concerns(event: &Event, view: &View) -> Concerned {
 
 /// Every node knows the others; whether one is ready matters where its tasks get traffic.
 fn of_node(view: &View, before: Option<&Node>, after: Option<&Node>) -> Concerned {
-    let peer = |node: &Node| (node.number, node.description.data_address);
+    let peer = |node: &Node| (node.number, node.description.data_address, routing::is_off(node));
     if before.map(peer) != after.map(peer) {
         return Concerned::All;
     }
@@ -96,7 +97,7 @@ fn of_service(view: &View, before: Option<&Service>, after: Option<&Service>) ->
         return Concerned::nobody();
     }
     let both = || before.into_iter().chain(after);
-    if both().any(|service| !service.endpoint.ports.is_empty()) {
+    if both().any(Service::faces_world) {
         return Concerned::All;
     }
     Concerned::Nodes(both().flat_map(|service| service.spec.task.network_ids()).flat_map(|network| members(view, network)).collect())
@@ -109,6 +110,13 @@ fn looks_alike(before: &Service, after: &Service) -> bool {
         && before.spec.task.networks == after.spec.task.networks
         && before.endpoint.vips == after.endpoint.vips
         && before.endpoint.ports == after.endpoint.ports
+        && before.spec.routes == after.spec.routes
+        && (after.spec.routes.is_empty() || stage(before) == stage(after))
+}
+
+/// What routers are told of revisions and canaries follows from this.
+fn stage(service: &Service) -> impl PartialEq + use<> {
+    (service.spec_version, service.update.as_ref().map(|update| (update.state, update.promoted)))
 }
 
 /// Its own node when it begins or ends to need its networks; whoever sends it traffic when it begins or ends to take some.
@@ -127,7 +135,7 @@ fn of_task(view: &View, before: Option<&Task>, after: Option<&Task>) -> Concerne
 fn senders(view: &View, task: &Task) -> Concerned {
     match view.service(task.service) {
         None => Concerned::nobody(),
-        Some(service) if !service.endpoint.ports.is_empty() => Concerned::All,
+        Some(service) if service.faces_world() => Concerned::All,
         Some(_) => Concerned::Nodes(task.addresses.iter().flat_map(|has| members(view, has.network)).collect()),
     }
 }

@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{Event, NetworkId, NetworkView, Node, NodeId, NodeState, Object, OwnView, ServiceId, ViewItem, ViewItems, ViewKey};
+use cluster_types::{
+    Event, Items, NetworkId, NetworkView, Node, NodeId, NodeState, NodeValue, Object, OwnView, ServiceId, ViewItem, ViewItems, ViewKey,
+};
 
 use super::peers::Peers;
 use super::prepared::Prepared;
+use super::routing::{self, ForRouters};
 use super::{is_attached, takes_traffic};
 
 /// What the views of all nodes share. Cheap to read from many sessions at once; one writer lets it follow the events.
@@ -16,15 +19,16 @@ pub struct Fabric {
     peers: Peers,
     networks: BTreeMap<NetworkId, Arc<ViewItem>>,
     services: BTreeMap<ServiceId, Arc<Prepared>>,
-    /// Those with ingress ports, which every node knows.
+    /// Those that the world reaches on every node.
     published: BTreeSet<ServiceId>,
+    for_routers: ForRouters,
 }
 
 impl Fabric {
     /// All of a state. Walks over all tasks.
     #[must_use]
     pub fn of(view: &View) -> Self {
-        let mut fabric = Self { peers: Peers::of(view), ..Self::default() };
+        let mut fabric = Self { peers: Peers::of(view), for_routers: ForRouters::of(view), ..Self::default() };
         view.networks().for_each(|network| fabric.look_at_network(view, network.id));
         view.services().for_each(|service| fabric.look_at_service(view, service.id));
         fabric
@@ -32,8 +36,8 @@ impl Fabric {
 
     /// What one node needs of it.
     pub(super) fn for_node(view: &View, node: NodeId) -> Self {
-        let mut fabric = Self { peers: Peers::of(view), ..Self::default() };
-        view.services().filter(|service| !service.endpoint.ports.is_empty()).for_each(|it| fabric.look_at_service(view, it.id));
+        let mut fabric = Self { peers: Peers::of(view), for_routers: ForRouters::of(view), ..Self::default() };
+        view.services().filter(|service| service.faces_world()).for_each(|it| fabric.look_at_service(view, it.id));
         for network in local_networks(view, node) {
             fabric.look_at_network(view, network);
             view.services_in_network(network).for_each(|service| fabric.look_at_service(view, service.id));
@@ -66,6 +70,9 @@ impl Fabric {
                 }
             }
         }
+        if events.iter().any(routing::is_changed_by) {
+            self.for_routers = ForRouters::of(view);
+        }
         if blocks_moved {
             self.peers.follow_blocks(view);
         }
@@ -80,6 +87,7 @@ impl Fabric {
         let mut items = self.peers.items(node);
         items.insert(ViewKey::Own, Arc::new(ViewItem::Own(own)));
         items.extend(local.iter().filter_map(|id| Some((ViewKey::Network(*id), Arc::clone(self.networks.get(id)?)))));
+        items.extend(view.node(node).and_then(|node| self.for_routers.item(node)).map(|item| (ViewKey::Routing, item)));
         let in_local = local.iter().flat_map(|network| view.services_in_network(*network)).map(|service| service.id);
         for id in in_local.chain(self.published.iter().copied()) {
             if let Some(item) = self.services.get(&id).and_then(|service| service.on(node, &local)) {
@@ -87,6 +95,12 @@ impl Fabric {
             }
         }
         items
+    }
+
+    /// The certificates that a node serves, with their keys. They are no part of its view, which it writes to its disk.
+    #[must_use]
+    pub fn certificates(&self, node: &Node) -> Arc<Items<NodeValue>> {
+        self.for_routers.certificates(node)
     }
 
     fn look_at_network(&mut self, view: &View, id: NetworkId) {
@@ -107,10 +121,10 @@ impl Fabric {
             self.published.remove(&id);
             return;
         };
-        if service.endpoint.ports.is_empty() {
-            self.published.remove(&id);
-        } else {
+        if service.faces_world() {
             self.published.insert(id);
+        } else {
+            self.published.remove(&id);
         }
         let prepared = Prepared::of(view, service);
         if self.services.get(&id).is_none_or(|has| **has != prepared) {

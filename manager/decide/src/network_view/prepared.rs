@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{EndpointView, NetworkAttachment, NetworkId, NodeId, Service, ServiceNetworkView, ServiceView, Task, ViewItem};
+use cluster_types::{
+    EndpointView, NetworkAttachment, NetworkId, NodeId, Replica, RoutesView, Service, ServiceNetworkView, ServiceView, Task, ViewItem,
+};
 
 use super::fabric::node_is_ready;
 use super::takes_traffic;
+use crate::canary;
 
 /// A service in all of its networks.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,8 +42,8 @@ impl Prepared {
             networks.push(in_network(service, network, shown.into_iter().map(|candidate| candidate.endpoint).collect()));
         }
         let (id, name, ports) = (service.id, service.spec.name.clone(), service.endpoint.ports.clone());
-        let (mode, affinity) = (service.spec.endpoint.mode, service.spec.endpoint.affinity);
-        let service = ServiceView { id, name, mode, affinity, networks, ports };
+        let (mode, affinity, routes) = (service.spec.endpoint.mode, service.spec.endpoint.affinity, routes(view, service));
+        let service = ServiceView { id, name, mode, affinity, networks, ports, routes };
         let first = (service.networks.len() > 1).then(|| ServiceView { networks: vec![service.networks[0].clone()], ..service.clone() });
         let whole = Arc::new(ViewItem::Service(service));
         let first = first.map_or_else(|| Arc::clone(&whole), |first| Arc::new(ViewItem::Service(first)));
@@ -50,7 +53,7 @@ impl Prepared {
     /// The part that a node needs which has tasks in the networks `local`; none when it needs nothing of the service.
     pub(super) fn on(&self, node: NodeId, local: &BTreeSet<NetworkId>) -> Option<Arc<ViewItem>> {
         let ViewItem::Service(service) = &*self.whole else { return None };
-        let is_published = !service.ports.is_empty();
+        let is_published = !service.ports.is_empty() || service.routes.is_some();
         let needs = |place: usize, network: NetworkId| local.contains(&network) || (is_published && place == 0);
         let all = service.networks.iter().enumerate();
         let needed: Vec<&ServiceNetworkView> = all.filter(|(place, it)| needs(*place, it.network)).map(|(_, it)| it).collect();
@@ -74,6 +77,11 @@ impl Prepared {
     }
 }
 
+fn routes(view: &View, service: &Service) -> Option<RoutesView> {
+    let (list, is_stopped) = (service.spec.routes.clone(), service.spec.mode.tasks() == Some(0));
+    (!list.is_empty()).then(|| RoutesView { list, is_stopped, canary: canary::share(view, service) })
+}
+
 /// The tasks of a service that take traffic, by network.
 fn candidates(view: &View, service: &Service) -> BTreeMap<NetworkId, Vec<Candidate>> {
     let mut candidates: BTreeMap<NetworkId, Vec<Candidate>> = BTreeMap::new();
@@ -81,8 +89,9 @@ fn candidates(view: &View, service: &Service) -> BTreeMap<NetworkId, Vec<Candida
         let Some(node) = task.node else { continue };
         let hostname = hostname(view, service, task);
         let is_open = view.node(node).is_some_and(|node| node_is_ready(node));
+        let replica = (!service.spec.routes.is_empty()).then(|| Replica { node, revision: service.revision_of(task.spec_version) });
         for has in &task.addresses {
-            let endpoint = EndpointView { address: has.address, hostname: hostname.clone() };
+            let endpoint = EndpointView { address: has.address, hostname: hostname.clone(), replica };
             candidates.entry(has.network).or_default().push(Candidate { node, is_open, endpoint });
         }
     }

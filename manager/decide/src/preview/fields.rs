@@ -36,6 +36,7 @@ fn data(spec: &ServiceSpec) -> Value {
     let (placement, values) = (&spec.task.placement, &spec.task.container.values);
     set(&mut data, "/task/placement/constraints", placement.constraints.iter().map(ToString::to_string).collect());
     set(&mut data, "/task/placement/affinities", placement.affinities.iter().map(ToString::to_string).collect());
+    set(&mut data, "/routes", spec.routes.iter().map(ToString::to_string).collect());
     set(&mut data, "/task/container/values", values.iter().map(|value| format!("{value} at {}", value.target)).collect());
     data
 }

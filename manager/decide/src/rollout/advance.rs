@@ -93,7 +93,8 @@ fn rest(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, status: 
         None if survey.stale.is_empty() => complete(draft.now, draft, service, config, status, survey),
         None => {
             status.state = UpdateState::Canary;
-            status.message = format!("{} of {} places are updated: waiting to be promoted", survey.taken, status.places);
+            let next = if config.judge.is_some() && status.verdict.is_none() { "judged" } else { "promoted" };
+            status.message = format!("{} of {} places are updated: waiting to be {next}", survey.taken, status.places);
         }
     }
 }
@@ -105,7 +106,8 @@ fn complete(now: Timestamp, draft: &Draft<'_>, service: &Service, config: Update
     });
     let order = replace::why_stop_first(draft, service, config).map(|why| format!("; old tasks stopped first, because {why}"));
     let cause = Some(&service.author.message).filter(|why| status.state.is_rollback() && !why.is_empty()).map(|why| format!(": {why}"));
-    let extras = [shortfall, cause, order].into_iter().flatten().collect::<String>();
+    let verdict = status.verdict.as_ref().map(|verdict| format!("; {verdict}"));
+    let extras = [shortfall, cause, order, verdict].into_iter().flatten().collect::<String>();
     status.message = explain::cut(format!("{} completed{extras}", noun(status.state)));
     status.state = if status.state.is_rollback() { UpdateState::RollbackCompleted } else { UpdateState::Completed };
     (status.completed, status.not_before) = (Some(now), None);

@@ -15,6 +15,9 @@ pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
         config(problems, &spec.rollback);
         rollback(problems, &spec.rollback);
     });
+    if spec.routes.is_empty() && (spec.update.judge.is_some() || spec.update.canary_share.is_some()) {
+        problems.add("update.judge", "goes by the requests of routes, and the service has none: give it one, or leave --judge out");
+    }
     if spec.mode.is_job() && spec.update.canary > 0 {
         problems.add("update.canary", "has no meaning for a job, which is not updated place by place: leave it out");
     }
@@ -23,6 +26,10 @@ pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
 fn config(problems: &mut Problems, config: &UpdateConfig) {
     duration(problems, "delay", config.delay);
     duration(problems, "monitor", config.monitor);
+    duration(problems, "judge", config.judge.unwrap_or_default());
+    if config.canary_share > Some(Ratio(1000)) || (config.canary == 0 && (config.judge.is_some() || config.canary_share.is_some())) {
+        problems.add("canary", "must be at least 1 to be judged or to get a share, and that is 100 % at most");
+    }
     duration(problems, "progress_deadline", config.progress_deadline);
     if config.progress_deadline < LEAST_DEADLINE {
         problems.add("progress_deadline", "is shorter than a second: no task starts so soon (the default is 600 s)");

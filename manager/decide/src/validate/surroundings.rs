@@ -8,7 +8,7 @@ use std::sync::Arc;
 use cluster_state::{Holder, View};
 use cluster_types::{BlockOwner, Network, Protocol, PublishMode, PublishedPort, REGISTRY_PORT, Service, ServiceId, ServiceSpec};
 
-use super::{Problem, Problems};
+use super::{Problem, Problems, routes};
 use crate::sidecar;
 
 /// What is in the way of a service spec in a cluster; `own` is the service that it is to be a new spec of. Empty is fine.
@@ -41,6 +41,7 @@ pub fn service_in(view: &View, spec: &ServiceSpec, own: Option<ServiceId>) -> Ve
             problems.add(&format!("ports[{place}].published"), reason);
         }
     }
+    routes::in_cluster(&mut problems, view, spec, own);
     problems.list
 }
 

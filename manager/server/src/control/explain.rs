@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use cluster_api::{ApiError, pb};
+use cluster_decide::routes;
 use cluster_decide::schedule::{Score, Subject, Table, Verdict, why};
 use cluster_state::View;
 use cluster_types::{NodeId, Task, TaskState};
@@ -11,18 +12,20 @@ use cluster_types::{NodeId, Task, TaskState};
 use super::reference::{self, Meant};
 use crate::core::{Core, Freshness};
 
-/// The table for a service or a task.
+/// The table for a service, a task, or the host of a route.
 pub(super) async fn explain(core: &Core, request: pb::ExplainRequest) -> Result<(pb::ExplainResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
-    let subject = match reference::service_or_task(&view, &request.reference)? {
-        Meant::Service(service) => Subject::Service(service.id),
-        Meant::Task(task) => Subject::Task(task.id),
+    let subject = match reference::service_or_task(&view, &request.reference) {
+        Ok(Meant::Service(service)) => Subject::Service(service.id),
+        Ok(Meant::Task(task)) => Subject::Task(task.id),
+        Err(error) => Subject::Service(routes::leads_to(&view, &request.reference).ok_or(error)?.id),
     };
     let table = why(&view, core.clock.now(), subject).ok_or_else(|| ApiError::not_found("service", &request.reference))?;
-    Ok((message(&view, &table), freshness))
+    let routes = view.service(table.service).map(|service| routes::why(&view, service, core.clock.wall())).unwrap_or_default();
+    Ok((message(&view, &table, routes), freshness))
 }
 
-fn message(view: &View, table: &Table) -> pb::ExplainResponse {
+fn message(view: &View, table: &Table, routes: Vec<String>) -> pb::ExplainResponse {
     let task = table.task.and_then(|id| view.task(id));
     let nodes = table.rows.iter().map(|row| {
         let (rank, verdict) = words(view, &row.verdict);
@@ -38,6 +41,7 @@ fn message(view: &View, table: &Table) -> pb::ExplainResponse {
         waiting: table.waiting,
         nodes: nodes.collect(),
         remedies: table.remedies.clone(),
+        routes,
         failure: failure(view, table).unwrap_or_default(),
     }
 }

@@ -22,7 +22,18 @@ pub(super) async fn open(core: &Arc<Core>, broker: &Arc<Broker>, request: &pb::L
         of.extend(found.0);
         tasks.extend(found.1);
     }
-    broker.read(core, term, Wanted { tasks, of, follow: request.follow, tail: request.tail, since_ms: request.since_ms })
+    let routed = if request.requests { routed(&view, &of, &request.reference)? } else { Vec::new() };
+    broker.read(core, term, Wanted { tasks, of, routed, follow: request.follow, tail: request.tail, since_ms: request.since_ms })
+}
+
+/// The names of those services that have routes.
+fn routed(view: &View, of: &[Followed], text: &str) -> Result<Vec<String>, ApiError> {
+    let services = of.iter().filter(|of| of.place.is_none()).filter_map(|of| view.service(of.service));
+    let names: Vec<String> = services.filter(|service| !service.spec.routes.is_empty()).map(|service| service.spec.name.clone()).collect();
+    if names.is_empty() {
+        return Err(ApiError::precondition(format!("{text} is no service or stack with a route")).hint("see all: cluster route ls"));
+    }
+    Ok(names)
 }
 
 /// A name is a service's before it is a stack's, and a stack's before it is the beginning of an id.

@@ -18,12 +18,12 @@ pub(super) async fn preview(core: &Core, request: pb::PreviewServiceRequest) -> 
     let (view, freshness) = core.read().await;
     let mut spec = service::spec(&view, request.spec)?;
     let wish = if request.reference.is_empty() {
-        service::acceptable(&view, &spec, None)?;
+        service::accept(&view, &mut spec, None)?;
         pin(core, &mut spec, None, request.resolve).await;
         Wish::Create(spec)
     } else {
         let old = reference::service(&view, &request.reference)?;
-        service::acceptable(&view, &spec, Some(old))?;
+        service::accept(&view, &mut spec, Some(old))?;
         pin(core, &mut spec, Some(old), request.resolve).await;
         Wish::Update(old.id, spec)
     };

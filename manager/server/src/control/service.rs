@@ -8,6 +8,7 @@ use cluster_api::pb;
 use cluster_api::status::{ApiError, Kind, code};
 use cluster_decide::job_progress;
 use cluster_decide::revision;
+use cluster_decide::routes::labels;
 use cluster_decide::validate::{self, Problem};
 use cluster_state::View;
 use cluster_types::{Change, Object, ObjectKey, Revision, Service, ServiceId, ServiceSpec, ServiceStep, Task, Version};
@@ -31,14 +32,14 @@ pub(super) async fn create(
     let mut spec = spec(&view, request.spec)?;
     by.may_touch(&spec)?;
     let id: ServiceId = key.made();
-    let mut warning = None;
+    let mut warnings = Vec::new();
     if view.service(id).is_none() {
-        acceptable(&view, &spec, None)?;
-        warning = pin(core, &mut spec, None, request.resolve).await;
+        warnings = accept(&view, &mut spec, None)?;
+        warnings.extend(pin(core, &mut spec, None, request.resolve).await);
     }
     let service = Service::new(id, spec, by.author(request.message)?);
     let view = core.propose(key, vec![Change::Create(Object::Service(Arc::new(service)))]).await?;
-    Ok(pb::CreateServiceResponse { service: Some(created(&view, id)?), warnings: warning.into_iter().collect() })
+    Ok(pb::CreateServiceResponse { service: Some(created(&view, id)?), warnings })
 }
 
 /// Another spec for a service.
@@ -51,16 +52,16 @@ pub(super) async fn update(
     let view = core.read_current().await?;
     let mut spec = spec(&view, request.spec)?;
     let service = reference::service(&view, &request.reference)?;
-    acceptable(&view, &spec, Some(service))?;
+    let mut warnings = accept(&view, &mut spec, Some(service))?;
     if (ServiceSpec { mode: service.spec.mode, ..spec.clone() }) != *service.spec {
         [&*service.spec, &spec].into_iter().try_for_each(|spec| by.may_touch(spec))?;
     }
-    let warning = pin(core, &mut spec, Some(service), request.resolve).await;
+    warnings.extend(pin(core, &mut spec, Some(service), request.resolve).await);
     let expect = if request.expect == 0 { service.meta.version } else { Version(request.expect) };
     let id = service.id;
     let object = Object::Service(Arc::new(Service::new(id, spec, by.author(request.message)?)));
     let view = core.propose(key, vec![Change::Update { object, expect }]).await?;
-    Ok(pb::UpdateServiceResponse { service: Some(created(&view, id)?), warnings: warning.into_iter().collect() })
+    Ok(pb::UpdateServiceResponse { service: Some(created(&view, id)?), warnings })
 }
 
 /// Back to an earlier spec of its history. Number 0 is the newest earlier one that makes a difference.
@@ -164,12 +165,16 @@ fn created(view: &View, id: ServiceId) -> Result<pb::Service, ApiError> {
     Ok(message(view, service, &Conflicts::of(view)))
 }
 
-/// Whether a spec may be that of a new service, or the next one of a service.
-pub(super) fn acceptable(view: &View, spec: &ServiceSpec, of: Option<&Service>) -> Result<(), ApiError> {
-    let mut problems = of.map_or_else(|| validate::service(spec), |service| validate::update(&service.spec, spec));
+/// Takes a spec as that of a new service, or as the next one of a service: it gets the routes of its labels, and must make sense. Gives notes.
+pub(super) fn accept(view: &View, spec: &mut ServiceSpec, of: Option<&Service>) -> Result<Vec<String>, ApiError> {
+    let (notes, mut problems) = labels::honour(view, spec, None);
+    problems.extend(of.map_or_else(|| validate::service(spec), |service| validate::update(&service.spec, spec)));
     problems.extend(validate::service_in(view, spec, of.map(|service| service.id)));
     sound(problems)?;
-    if of.is_none() { free(view, &spec.name) } else { Ok(()) }
+    if of.is_none() {
+        free(view, &spec.name)?;
+    }
+    Ok(notes)
 }
 
 /// A spec as it came, with the secrets and configs that it names found.

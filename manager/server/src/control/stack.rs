@@ -38,9 +38,10 @@ pub(super) async fn deploy(core: &Core, key: Key, by: &By, request: pb::DeploySt
     };
     let (view, written) = stack::with_values(&view, &values(&request)?, key.request().bits()).map_err(refused)?;
     let mut wish = read(&view, &request)?;
+    let mut warnings = wish.honour_labels(&view).map_err(refused)?;
     // What is refused anyway asks no registry.
     decide(&view, &wish)?;
-    let warnings = pin_all(core, &view, &mut wish).await;
+    warnings.extend(pin_all(core, &view, &mut wish).await);
     let mut plan = if request.plan_only {
         decide(&view, &wish)?
     } else {

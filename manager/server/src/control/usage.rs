@@ -36,6 +36,9 @@ fn wanted(view: &View, request: &pb::UsageRequest) -> Result<BTreeMap<NodeId, pb
     if request.volumes {
         return Ok(volumes(view));
     }
+    if request.routes {
+        return Ok(usage::of_routers(view, request.references.clone()));
+    }
     if request.nodes {
         return Ok(view.nodes().map(|node| (node.id, pb::UsageWanted::default())).collect());
     }

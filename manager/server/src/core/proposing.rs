@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster_api::status::{ApiError, Kind, code};
 use cluster_raft::ProposeError;
 use cluster_state::View;
-use cluster_types::{Change, Entry, EntryMode, Rejection, RequestId};
+use cluster_types::{Author, Change, Cluster, Content, Entry, EntryMode, Meta, Named, Object, Rejection, RequestId, Sealing};
 
 use super::Core;
 use crate::request::Key;
@@ -30,6 +30,30 @@ impl Core {
             Some(rejection) => Err(rejection.into()),
             None => Ok(self.raft.view()),
         }
+    }
+
+    /// Writes a named object in the place of the one that its writer knows, or as a new one. It may hold a key, so a cluster that does not seal its
+    /// disks yet begins with that.
+    pub(crate) async fn keep(
+        &self,
+        key: Key,
+        known: Option<&Named>,
+        name: &str,
+        author: Author,
+        content: Content,
+    ) -> Result<Arc<Named>, ApiError> {
+        let (id, noun) = (known.map_or_else(|| key.made(), |known| known.id), content.kind().noun());
+        let object =
+            Object::Named(Arc::new(Named { meta: Meta::default(), id, name: name.to_owned(), labels: [].into(), author, content }));
+        let mut changes = vec![match known {
+            Some(known) => Change::Update { object, expect: known.meta.version },
+            None => Change::Create(object),
+        }];
+        if let Some(open) = self.raft.view().cluster().filter(|cluster| cluster.sealing.is_none()) {
+            let sealed = Cluster { sealing: Some(Sealing::default()), ..Cluster::clone(open) };
+            changes.push(Change::Update { object: Object::Cluster(Arc::new(sealed)), expect: open.meta.version });
+        }
+        self.propose(key, changes).await?.named(id).cloned().ok_or_else(|| ApiError::not_found(noun, name))
     }
 
     /// Proposes changes that each stand for themselves. Gives what became of them.

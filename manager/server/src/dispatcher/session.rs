@@ -43,6 +43,8 @@ pub(crate) struct Session {
     sent: Option<Assignments>,
     /// The secrets and configs for that.
     given: Option<Items<NodeValue>>,
+    /// The certificates of routes.
+    certified: Option<Arc<Items<NodeValue>>>,
     /// What those travel in; none to a node of an earlier version.
     envelope: Option<Envelope>,
     /// The images that it is to fetch for what comes later.
@@ -74,6 +76,7 @@ impl Session {
             stamp,
             sent: None,
             given: None,
+            certified: None,
             envelope,
             ahead: None,
             shown: Shown::default(),
@@ -158,6 +161,10 @@ impl Session {
                 self.applied(Version(version));
                 Ok(())
             }
+            Some(pb::agent_message::Item::Answering(answering)) => {
+                self.answering(answering);
+                Ok(())
+            }
             Some(pb::agent_message::Item::Network(network)) => {
                 self.describe_network(network);
                 Ok(())
@@ -190,6 +197,7 @@ impl Session {
         if self.stands_otherwise(node) {
             self.send(Item::RenewNow(pb::RenewNow {})).await?;
         }
+        self.certify(look.fabric.certificates(node)).await?;
         self.show(look).await?;
         let held = self.held(&look.view);
         let mut wanted = assignment::wanted(&look.view, self.handle.node, &held);
@@ -197,13 +205,8 @@ impl Session {
             wanted.retain(|task, assignment| sent.contains_key(task) || self.shows_networks(assignment));
         }
         let values = values::wanted(&look.view, self.handle.node, &wanted);
-        for piece in pieces::values(&Delivery::next(&mut self.given, values)) {
-            let piece = match &self.envelope {
-                Some(envelope) => envelope.seal(piece),
-                None => piece,
-            };
-            self.send(Item::Values(piece)).await?;
-        }
+        let values = Delivery::next(&mut self.given, values);
+        self.confide(&values, Item::Values).await?;
         for piece in pieces::assignments(&Delivery::next(&mut self.sent, wanted)) {
             self.stamp.sequence += 1;
             self.send(Item::Assignments(piece)).await?;
@@ -211,6 +214,24 @@ impl Session {
         let ahead = self.core.ahead().wanted(self.handle.node);
         for piece in pieces::ahead(&Delivery::next(&mut self.ahead, ahead)) {
             self.send(Item::Ahead(piece)).await?;
+        }
+        Ok(())
+    }
+
+    /// Most looks find the very same certificates.
+    async fn certify(&mut self, wanted: Arc<Items<NodeValue>>) -> Ended {
+        let delivery = match self.certified.replace(Arc::clone(&wanted)) {
+            Some(sent) if Arc::ptr_eq(&sent, &wanted) => return Ok(()),
+            Some(sent) => Delivery::between(&sent, &wanted),
+            None => Delivery::whole(&wanted),
+        };
+        self.confide(&delivery, Item::Certificates).await
+    }
+
+    /// Sends what is secret.
+    async fn confide(&self, delivery: &Delivery<NodeValue>, item: fn(pb::ValuePiece) -> Item) -> Ended {
+        for piece in pieces::values(delivery) {
+            self.send(item(self.envelope.iter().fold(piece, |piece, envelope| envelope.seal(piece)))).await?;
         }
         Ok(())
     }

@@ -56,9 +56,14 @@ impl Answer {
         let hostname = hostname.unwrap_or_default();
         let mut names: BTreeMap<TaskId, (String, bool)> = BTreeMap::new();
         for line in message.lines {
-            let id = self.own(&view, &line.task)?;
-            let (task_name, shares_name) = names.entry(id).or_insert_with(|| name(&view, id)).clone();
             let pb::PublishedLine { task, at_ns, stderr, text, partial } = line;
+            let (task, (task_name, shares_name)) = if self.subscription.routed.contains(&task) {
+                // Each router's lines are a log of their own to a reader who goes on after a break.
+                (format!("{task}@{node}"), (task, false))
+            } else {
+                let id = self.own(&view, &task)?;
+                (task, names.entry(id).or_insert_with(|| name(&view, id)).clone())
+            };
             let (node, node_hostname) = (node.clone(), hostname.clone());
             let line = pb::LogLine { task, task_name, node, node_hostname, at_ns, stderr, text, partial, shares_name };
             if self.way.send(Line(line)).await.is_err() {

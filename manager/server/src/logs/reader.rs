@@ -26,6 +26,8 @@ pub(crate) struct Wanted {
     pub(crate) tasks: Vec<TaskId>,
     /// Where they, and those to come, belong; nothing for tasks alone.
     pub(crate) of: Vec<Followed>,
+    /// The names of the services whose requests are wanted, and no lines of tasks.
+    pub(crate) routed: Vec<String>,
     pub(crate) follow: bool,
     pub(crate) tail: Option<u64>,
     pub(crate) since_ms: Option<u64>,
@@ -56,7 +58,7 @@ impl Broker {
         let (lines, received) = mpsc::channel(LINES);
         let id = cluster_types::RequestId::from_bits(rand::random()).to_string();
         let of_service = !wanted.of.is_empty();
-        let subscription = Arc::new(Subscription { id, lines, nodes: Mutex::default(), of_service });
+        let subscription = Arc::new(Subscription { id, lines, nodes: Mutex::default(), of_service, routed: wanted.routed.clone() });
         self.add(&subscription)?;
         tokio::spawn(Reader { core: Arc::clone(core), broker: Arc::clone(self), term, subscription, wanted }.run());
         Ok(ReceiverStream::new(received).boxed())
@@ -156,7 +158,11 @@ impl Reader {
     /// Asks the nodes of tasks for their logs. Of a node that was removed nothing can come.
     async fn ask(&self, view: &View, tasks: &[Arc<Task>], lines: &mut Merge<Lines>) {
         let mut nodes: BTreeMap<NodeId, Vec<TaskId>> = BTreeMap::new();
-        for task in tasks {
+        let is_of_tasks = self.wanted.routed.is_empty();
+        if !is_of_tasks {
+            nodes.extend(view.nodes().filter(|node| node.spec.routes()).map(|node| (node.id, Vec::new())));
+        }
+        for task in tasks.iter().filter(|_| is_of_tasks) {
             if let Some(node) = task.node.filter(|node| view.node(*node).is_some()) {
                 nodes.entry(node).or_default().push(task.id);
             }
@@ -189,6 +195,7 @@ impl Reader {
             follow: self.wanted.follow,
             tail: self.wanted.tail,
             since_ms: self.wanted.since_ms,
+            requests: self.wanted.routed.clone(),
         };
         self.core.sessions.of(node).is_some_and(|session| session.send(Item::LogsWanted(wanted)))
     }

@@ -1,6 +1,7 @@
 //! One open session, as the rest of the manager reaches it.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
+use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -30,6 +31,8 @@ pub(crate) struct Handle {
     /// The newest entry that may have changed them.
     needed: AtomicU64,
     progress: Mutex<Progress>,
+    /// Who gets no new requests from the node and has not answered all old ones.
+    answering: Mutex<BTreeSet<Ipv4Addr>>,
     messages: Mutex<VecDeque<pb::manager_message::Item>>,
     wake: Notify,
     /// Ends the session.
@@ -48,6 +51,7 @@ impl Handle {
             changed: AtomicBool::new(true),
             needed: AtomicU64::new(0),
             progress: Mutex::default(),
+            answering: Mutex::default(),
             messages: Mutex::default(),
             wake: Notify::new(),
             end: CancellationToken::new(),
@@ -115,6 +119,16 @@ impl Handle {
     /// The newest state whose network view the node has applied.
     pub(super) fn applied(&self) -> Version {
         self.locked().applied()
+    }
+
+    /// Takes note of whom the node waits for. Whether it is another set than before.
+    pub(crate) fn set_answering(&self, addresses: BTreeSet<Ipv4Addr>) -> bool {
+        let mut answering = self.answering.lock().unwrap_or_else(PoisonError::into_inner);
+        std::mem::replace(&mut *answering, addresses) != *answering
+    }
+
+    pub(super) fn answering(&self) -> BTreeSet<Ipv4Addr> {
+        self.answering.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Sends a message through the session. Whether there is room for it.

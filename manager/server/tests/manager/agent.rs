@@ -150,7 +150,7 @@ fn take(seen: &mut Seen, message: pb::ManagerMessage) -> Option<Up> {
         Down::Summons(summons) => seen.summons.push(summons),
         Down::UsageWanted(wanted) => seen.usage_wanted.push(wanted),
         Down::RenewNow(pb::RenewNow {}) => seen.renewals += 1,
-        Down::Welcome(_) | Down::Values(_) | Down::Ahead(_) | Down::HeartbeatPeriodMs(_) | Down::LogsDone(_) => {}
+        Down::Welcome(_) | Down::Values(_) | Down::Certificates(_) | Down::Ahead(_) | Down::HeartbeatPeriodMs(_) | Down::LogsDone(_) => {}
     }
     None
 }

@@ -1,5 +1,6 @@
 //! One session, from the dial to its end.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::envelope::Envelope;
@@ -51,6 +52,8 @@ pub(super) struct Link<'a> {
     tasks: Delivery<TaskAssignment>,
     /// The same of their secrets and configs.
     values: Delivery<NodeValue>,
+    /// The same of the certificates of routes.
+    certificates: Delivery<NodeValue>,
     /// What those come in.
     envelope: Envelope,
     /// The same of the network view.
@@ -108,8 +111,8 @@ impl<'a> Link<'a> {
         let stamp = stamped(stamp)?;
         let sequence = Sequence::begin(&mut agent.fence, stamp).map_err(|refused| End::Lost(refused.to_string()))?;
         agent.reports.restart();
-        let logs = LogPublisher::new(channel, std::sync::Arc::clone(&agent.runtime));
-        let readings = Readings::new(std::sync::Arc::clone(&agent.runtime));
+        let logs = LogPublisher::new(channel, Arc::clone(&agent.runtime), Arc::clone(&agent.data_path));
+        let readings = Readings::new(Arc::clone(&agent.runtime), Arc::clone(&agent.data_path));
         let mut link = Link {
             agent,
             inbound,
@@ -117,6 +120,7 @@ impl<'a> Link<'a> {
             sequence,
             tasks: Delivery::default(),
             values: Delivery::default(),
+            certificates: Delivery::default(),
             envelope,
             view: Delivery::default(),
             ahead: Delivery::default(),
@@ -166,8 +170,8 @@ impl<'a> Link<'a> {
     /// Serves the session until it ends; how it ended is always the error.
     async fn serve(&mut self) -> Result<std::convert::Infallible, End> {
         let mut beat_at = Instant::now() + self.period;
-        let reports = std::sync::Arc::clone(&self.agent.reports);
-        let mut news = News::of(self.number, &self.agent.views, &self.agent.report);
+        let reports = Arc::clone(&self.agent.reports);
+        let mut news = News::of(self.number, &self.agent.views, &*self.agent.data_path);
         loop {
             tokio::select! {
                 biased;
@@ -209,6 +213,7 @@ impl<'a> Link<'a> {
         match message.item {
             Some(Hear::Assignments(piece)) => self.assign(piece).await?,
             Some(Hear::Values(piece)) => self.hold(piece).await?,
+            Some(Hear::Certificates(piece)) => self.certify(piece)?,
             Some(Hear::Network(piece)) => self.look_around(piece)?,
             Some(Hear::Ahead(piece)) => self.look_ahead(piece)?,
             Some(Hear::LogsWanted(wanted)) => self.logs.open(wanted),
@@ -242,6 +247,15 @@ impl<'a> Link<'a> {
             Some(whole) => self.command(Command::Hold(whole)).await,
             None => Ok(()),
         }
+    }
+
+    /// Certificates go to the data path.
+    fn certify(&mut self, piece: pb::ValuePiece) -> Result<(), End> {
+        let more = piece.more;
+        if let Some(whole) = self.certificates.gather(self.envelope.open(piece).map_err(unreadable)?, more) {
+            self.agent.data_path.certify(&whole);
+        }
+        Ok(())
     }
 
     /// A network view goes to the applier, once it is whole; nobody waits for that.

@@ -23,6 +23,11 @@ impl Page {
         self.family(name, "counter", help)
     }
 
+    /// Counts by classes; its samples are [parts](Family::part).
+    pub(super) fn histogram(&mut self, name: &'static str, help: &str) -> Family<'_> {
+        self.family(name, "histogram", help)
+    }
+
     fn family(&mut self, name: &'static str, kind: &str, help: &str) -> Family<'_> {
         // A text in memory takes all that is written.
         let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
@@ -42,7 +47,12 @@ impl Family<'_> {
 
     /// One of several.
     pub(super) fn sample(&mut self, labels: &[(&str, &str)], value: impl Display) {
-        self.page.push_str(self.name);
+        self.part("", labels, value);
+    }
+
+    /// One whose name has an ending.
+    pub(super) fn part(&mut self, ending: &str, labels: &[(&str, &str)], value: impl Display) {
+        self.page.extend([self.name, ending]);
         for (place, (label, text)) in labels.iter().enumerate() {
             let _ = write!(self.page, "{}{label}=\"{}\"", if place == 0 { '{' } else { ',' }, escaped(text));
         }

@@ -94,13 +94,14 @@ fn service(number: u32, plan: Plan) -> ServiceView {
         affinity: EndpointAffinity::None,
         networks: vec![ServiceNetworkView { network: DEFAULT_NETWORK, vip: Some(vip(number)), aliases: Vec::new(), endpoints }],
         ports: if number == 0 { vec![port(PUBLISHED)] } else { Vec::new() },
+        routes: None,
     }
 }
 
 /// The endpoint of a service at a place of its list.
 fn backend(service: u32, at: usize) -> EndpointView {
     let number = service.wrapping_add(u32::try_from(at).unwrap_or_default()) % BACKENDS;
-    EndpointView { address: container(number), hostname: format!("service-{service}.{}", at + 1) }
+    EndpointView { address: container(number), hostname: format!("service-{service}.{}", at + 1), replica: None }
 }
 
 fn id(service: u32) -> ServiceId {

@@ -71,7 +71,7 @@ impl Directory {
         for item in items.values() {
             match &**item {
                 ViewItem::Own(own) => directory.subnets.push(own.pool.pool),
-                ViewItem::Peer(_) => {}
+                ViewItem::Peer(_) | ViewItem::Routing(_) => {}
                 ViewItem::Network(network) => {
                     directory.subnets.push(network.subnet);
                     let facts = Facts { name: network.name.to_ascii_lowercase(), internal: network.internal };

@@ -27,7 +27,7 @@ fn network(id: NetworkId, name: &str, subnet: &str, internal: bool) -> ViewItem 
 /// A service in one network, with tasks at the addresses after `first`.
 fn part(network: NetworkId, name: &str, first: &str, tasks: u32, vip: Option<&str>, aliases: &[&str]) -> ServiceNetworkView {
     let first = u32::from(first.parse::<Ipv4Addr>().unwrap());
-    let endpoint = |slot| EndpointView { address: Ipv4Addr::from(first + slot), hostname: format!("{name}.{slot}") };
+    let endpoint = |slot| EndpointView { address: Ipv4Addr::from(first + slot), hostname: format!("{name}.{slot}"), replica: None };
     ServiceNetworkView {
         network,
         vip: vip.map(|vip| vip.parse().unwrap()),
@@ -38,7 +38,15 @@ fn part(network: NetworkId, name: &str, first: &str, tasks: u32, vip: Option<&st
 
 fn service(id: u128, name: &str, mode: EndpointMode, networks: Vec<ServiceNetworkView>) -> ViewItem {
     let id = ServiceId::from_bits(id);
-    ViewItem::Service(ServiceView { id, name: name.to_owned(), mode, affinity: EndpointAffinity::None, networks, ports: Vec::new() })
+    ViewItem::Service(ServiceView {
+        id,
+        name: name.to_owned(),
+        mode,
+        affinity: EndpointAffinity::None,
+        networks,
+        ports: Vec::new(),
+        routes: None,
+    })
 }
 
 fn view() -> ViewItems {

@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 
 use cluster_types::OwnView;
+use cluster_types::route::ROUTER_USER;
 
 use crate::names::PORT;
 use crate::places::{LINK_PREFIX, NODE_MARK, OVERLAY_PREFIX, PROBE_MAGIC, PUBLISHED_MARK, Places, RESOLVER};
@@ -17,6 +18,8 @@ use crate::places::{LINK_PREFIX, NODE_MARK, OVERLAY_PREFIX, PROBE_MAGIC, PUBLISH
 /// - `sealed`: a container of an internal network reaches nothing of its own host but the name service;
 /// - `prerouting`, `output`: addresses of services, and published ports. A port of an internal network's container leads nowhere, and of
 ///   127.0.0.0/8 only 127.0.0.1 has any: systemd-resolved has port 53 at another address there;
+/// - `confined`: the router of requests calls nobody but containers. On loopback it would count as this host to the registry. The overlay's
+///   packets around its own count as its own, and it can make no UDP itself;
 /// - `forward`: a network's members reach each other and no others; the world reaches only what is published. What a container sends to the
 ///   overlay's port of a host, be it as an answer, would there come from this host: a peer, whose overlay packets are taken;
 /// - `postrouting`: what a sender could not be answered to takes an address of this host: a container's or this host's own, and that of
@@ -52,9 +55,11 @@ pub(super) fn chains(places: &Places, own: &OwnView, address: Ipv4Addr) -> Strin
          iifname \"{LINK_PREFIX}*\" ip saddr @internal accept\n    \
          iifname != \"{device}\" fib daddr type local goto translate\n  }}\n\
          \x20 chain output {{\n    type nat hook output priority -100;\n    \
+         meta skuid {ROUTER_USER} oifname != \"{LINK_PREFIX}*\" oifname != \"{device}\" goto confined\n    \
          ip daddr {RESOLVER} accept\n    \
          ip daddr 127.0.0.0/8 ip daddr != 127.0.0.1 accept\n    \
          fib daddr type local goto translate\n  }}\n\
+         \x20 chain confined {{\n    tcp flags & ack == ack accept\n    udp dport {port} accept\n    drop\n  }}\n\
          \x20 chain forward {{\n    type filter hook forward priority filter;\n    \
          udp dport {port} ip daddr != @overlay jump smuggled\n    \
          ct state established,related accept\n    \

@@ -68,6 +68,7 @@ pub fn desired(wanted: &Wanted<'_>) -> Ruleset {
     for item in wanted.view.values() {
         match &**item {
             ViewItem::Own(_) => {}
+            ViewItem::Routing(_) => {}
             ViewItem::Peer(peer) => {
                 rules.put("peers", &peer.underlay, None);
                 let mark = PUBLISHED_MARK | u32::from(peer.number);
@@ -236,7 +237,7 @@ mod tests {
     use super::*;
 
     fn endpoints(count: u8) -> Vec<EndpointView> {
-        (0..count).map(|last| EndpointView { address: Ipv4Addr::new(10, 0, 0, last), hostname: String::new() }).collect()
+        (0..count).map(|last| EndpointView { address: Ipv4Addr::new(10, 0, 0, last), hostname: String::new(), replica: None }).collect()
     }
 
     /// Where a connection goes, as the kernel would decide: each rule counts the connections that come to it.

@@ -46,6 +46,9 @@ impl From<&Content> for pb::named::Content {
             Content::Manifest(manifest) => Self::Manifest(manifest.into()),
             Content::Tag(tag) => Self::Tag(tag.into()),
             Content::Login(login) => Self::Login(pb::Login { user: login.user.clone() }),
+            Content::Certificate(certificate) => Self::Certificate((&**certificate).into()),
+            Content::Issuer(issuer) => Self::Issuer((&**issuer).into()),
+            Content::Routing(routing) => Self::Routing(routing.into()),
         }
     }
 }
@@ -64,6 +67,9 @@ impl TryFrom<pb::named::Content> for Content {
             pb::named::Content::Manifest(manifest) => Ok(Self::Manifest(manifest.into())),
             pb::named::Content::Tag(tag) => Ok(Self::Tag(tag.try_into()?)),
             pb::named::Content::Login(login) => Ok(Self::Login(Login { user: login.user, password: Payload::default() })),
+            pb::named::Content::Certificate(certificate) => Ok(Self::Certificate(Box::new(certificate.into()))),
+            pb::named::Content::Issuer(issuer) => Ok(Self::Issuer(Box::new(issuer.try_into()?))),
+            pb::named::Content::Routing(routing) => Ok(Self::Routing(routing.try_into()?)),
         }
     }
 }

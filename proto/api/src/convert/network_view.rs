@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster_types::{Delivery, EndpointView, NetworkView, OwnView, PeerView, ServiceNetworkView, ServiceView, ViewItem, ViewKey};
 
 use super::network::{block, port};
-use super::{FieldError, list, parsed, required, variant};
+use super::{FieldError, list, optional, parsed, required, variant};
 use crate::pb;
 use crate::pb::view_item::Item;
 use crate::pb::view_key::Key;
@@ -14,6 +14,7 @@ impl From<&ViewKey> for pb::ViewKey {
     fn from(key: &ViewKey) -> Self {
         let key = match key {
             ViewKey::Own => Key::Own(true),
+            ViewKey::Routing => Key::Routing(true),
             ViewKey::Peer(id) => Key::Peer(id.to_string()),
             ViewKey::Network(id) => Key::Network(id.to_string()),
             ViewKey::Service(id) => Key::Service(id.to_string()),
@@ -28,6 +29,7 @@ impl TryFrom<pb::ViewKey> for ViewKey {
     fn try_from(key: pb::ViewKey) -> Result<Self, FieldError> {
         match key.key.ok_or_else(|| FieldError::new("key", "is missing"))? {
             Key::Own(_) => Ok(Self::Own),
+            Key::Routing(_) => Ok(Self::Routing),
             Key::Peer(id) => parsed("peer", &id).map(Self::Peer),
             Key::Network(id) => parsed("network", &id).map(Self::Network),
             Key::Service(id) => parsed("service", &id).map(Self::Service),
@@ -44,6 +46,7 @@ impl From<&ViewItem> for pb::ViewItem {
             ViewItem::Peer(peer) => Item::Peer(peer.into()),
             ViewItem::Network(network) => Item::Network(network.into()),
             ViewItem::Service(service) => Item::Service(service.into()),
+            ViewItem::Routing(routing) => Item::Routing(routing.into()),
         };
         Self { item: Some(item) }
     }
@@ -60,6 +63,7 @@ impl TryFrom<pb::ViewItem> for ViewItem {
                 pool: required("own.pool", own.pool)?,
             })),
             Item::Peer(peer) => peer.try_into().map(Self::Peer),
+            Item::Routing(routing) => routing.try_into().map(Self::Routing),
             Item::Network(network) => network.try_into().map(Self::Network),
             Item::Service(service) => service.try_into().map(Self::Service),
         }
@@ -118,6 +122,7 @@ impl From<&ServiceView> for pb::ServiceView {
             affinity: pb::EndpointAffinity::from(service.affinity).into(),
             networks: service.networks.iter().map(Into::into).collect(),
             ports: service.ports.iter().map(Into::into).collect(),
+            routes: service.routes.as_ref().map(Into::into),
         }
     }
 }
@@ -133,13 +138,18 @@ impl TryFrom<pb::ServiceView> for ServiceView {
             affinity: variant::<pb::EndpointAffinity, _>("service.affinity", service.affinity)?,
             networks: list("service.networks", service.networks)?,
             ports: list("service.ports", service.ports)?,
+            routes: optional("service.routes", service.routes)?,
         })
     }
 }
 
 impl From<&ServiceNetworkView> for pb::ServiceNetworkView {
     fn from(part: &ServiceNetworkView) -> Self {
-        let endpoint = |view: &EndpointView| pb::EndpointView { address: view.address.to_string(), hostname: view.hostname.clone() };
+        let endpoint = |view: &EndpointView| pb::EndpointView {
+            address: view.address.to_string(),
+            hostname: view.hostname.clone(),
+            replica: view.replica.map(Into::into),
+        };
         Self {
             network: part.network.to_string(),
             vip: part.vip.map(|vip| vip.to_string()).unwrap_or_default(),
@@ -153,8 +163,13 @@ impl TryFrom<pb::ServiceNetworkView> for ServiceNetworkView {
     type Error = FieldError;
 
     fn try_from(part: pb::ServiceNetworkView) -> Result<Self, FieldError> {
-        let endpoint =
-            |view: pb::EndpointView| Ok(EndpointView { address: parsed("endpoints.address", &view.address)?, hostname: view.hostname });
+        let endpoint = |view: pb::EndpointView| {
+            Ok(EndpointView {
+                address: parsed("endpoints.address", &view.address)?,
+                hostname: view.hostname,
+                replica: optional("endpoints.replica", view.replica)?,
+            })
+        };
         Ok(Self {
             network: parsed("network", &part.network)?,
             vip: if part.vip.is_empty() { None } else { Some(parsed("vip", &part.vip)?) },

@@ -29,6 +29,8 @@ impl From<&UpdateConfig> for pb::UpdateConfig {
             max_failure_ratio: config.max_failure_ratio.0,
             progress_deadline_ms: millis(config.progress_deadline),
             canary: config.canary,
+            canary_share: config.canary_share.map(|share| share.0),
+            judge_ms: config.judge.map(millis),
         }
     }
 }
@@ -46,6 +48,8 @@ impl TryFrom<pb::UpdateConfig> for UpdateConfig {
             max_failure_ratio: Ratio(config.max_failure_ratio),
             progress_deadline: Duration::from_millis(config.progress_deadline_ms),
             canary: config.canary,
+            canary_share: config.canary_share.map(Ratio),
+            judge: config.judge_ms.map(Duration::from_millis),
         })
     }
 }
@@ -63,6 +67,7 @@ impl From<&UpdateStatus> for pb::UpdateStatus {
             failed: status.failed,
             progressed_ms: status.progressed.0,
             promoted: status.promoted,
+            verdict: status.verdict.clone(),
         }
     }
 }
@@ -82,6 +87,7 @@ impl TryFrom<pb::UpdateStatus> for UpdateStatus {
             failed: status.failed,
             progressed: Timestamp(status.progressed_ms),
             promoted: status.promoted,
+            verdict: status.verdict,
             ..Self::default()
         })
     }

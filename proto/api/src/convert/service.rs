@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cluster_types::{Condition, Dependency, Protocol, PublishMode, PublishedPort, Service, ServiceMode, ServiceSpec, Version};
 
+use super::route::{all_parsed, texts};
 use super::{FieldError, list, optional, parsed, required, same_values, to_map, variant};
 use crate::pb;
 
@@ -92,6 +93,7 @@ impl From<&ServiceSpec> for pb::ServiceSpec {
             ports: spec.ports.iter().map(Into::into).collect(),
             endpoint: Some((&spec.endpoint).into()),
             depends_on: spec.depends_on.iter().map(Into::into).collect(),
+            routes: texts(&spec.routes),
         }
     }
 }
@@ -111,6 +113,7 @@ impl TryFrom<pb::ServiceSpec> for ServiceSpec {
             ports: list("ports", spec.ports)?,
             endpoint: required("endpoint", spec.endpoint)?,
             depends_on: list("depends_on", spec.depends_on)?,
+            routes: all_parsed("routes", &spec.routes)?,
         })
     }
 }

@@ -161,13 +161,21 @@ prop_compose! {
     }
 }
 
+fn routes() -> impl Strategy<Value = Vec<cluster_types::Route>> {
+    vec(
+        "https?://[a-z]{1,5}(/[a-z]{1,3})?(,port=[1-9]{2}|,sticky|,strip|,drain=[1-9]{1,4}ms){0,3}".prop_map(|text| text.parse().unwrap()),
+        0..3,
+    )
+}
+
 prop_compose! {
     fn service_spec()(
         (name, labels, task, ports) in (text(), labels(), task_spec().boxed(), vec(port(), 0..3)),
         (mode, update, rollback) in (mode(), update_config(), update_config()),
         (endpoint, schedule, depends_on) in (endpoint_spec(), option::of(schedule()), vec(dependency(), 0..3)),
+        routes in routes(),
     ) -> ServiceSpec {
-        ServiceSpec { name, labels, task, mode, update, rollback, schedule, ports, endpoint, depends_on }
+        ServiceSpec { name, labels, task, mode, update, rollback, schedule, ports, endpoint, depends_on, routes }
     }
 }
 

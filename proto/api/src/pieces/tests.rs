@@ -26,7 +26,7 @@ fn assignment(number: u128, padding: usize) -> Arc<TaskAssignment> {
 }
 
 fn item(number: u128, endpoints: u32) -> Arc<ViewItem> {
-    let endpoint = |number: u32| EndpointView { address: number.into(), hostname: format!("web.{number}") };
+    let endpoint = |number: u32| EndpointView { address: number.into(), hostname: format!("web.{number}"), replica: None };
     let endpoints = (0..endpoints).map(endpoint).collect();
     let network = ServiceNetworkView { network: NetworkId::from_bits(1), vip: None, aliases: Vec::new(), endpoints };
     Arc::new(ViewItem::Service(ServiceView {
@@ -36,6 +36,7 @@ fn item(number: u128, endpoints: u32) -> Arc<ViewItem> {
         affinity: EndpointAffinity::None,
         networks: vec![network],
         ports: Vec::new(),
+        routes: None,
     }))
 }
 

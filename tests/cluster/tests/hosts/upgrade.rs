@@ -49,9 +49,11 @@ fn five_hosts_get_another_build_and_no_client_notices() {
         assert_eq!(added.code, 0, "{added:?}");
     }
     lab.import_echo(&HOSTS);
-    lab.must("m1", &["service", "create", "--name", "web", "--replicas", "10", "--publish", "8080:80", "echo"]);
+    lab.must("m1", &["service", "create", "--name", "web", "--replicas", "10", "--publish", "8080:80", "--route", "http://*", "echo"]);
     let (before, old) = (containers(&lab, "m1", "web"), daemons(&lab));
-    let clients = ["m1", "w1"].map(|host| traffic::begin(&lab, "admin", &format!("{}:8080", lab.ip(host)), "new", "5"));
+    let clients = [("m1", 8080), ("w1", 8080), ("w1", 80)]
+        .map(|(host, port)| traffic::begin(&lab, "admin", &format!("{}:{port}", lab.ip(host)), "new", "5"));
+    let routers = lab.routers("w1");
 
     let refused = cluster(&format!("upgrade {}", broken_build(&lab).display()));
     assert!(refused.code == 1 && refused.err.contains("w1: ") && refused.err.contains("0 of 5 hosts"), "{refused:?}\n{}", lab.logs());
@@ -67,6 +69,7 @@ fn five_hosts_get_another_build_and_no_client_notices() {
         assert!(process == old_process && digest != old_digest, "the same process runs another program: {upgraded:?}");
     }
     assert_eq!(containers(&lab, "m1", "web"), before, "no container was touched");
+    lab.until("the new build routes", || matches!(&lab.routers("w1")[..], [one] if !routers.contains(one)).then_some(()));
     for client in clients {
         let answers = traffic::ended(client);
         assert_eq!(answers["failed"], 0, "{answers}\n{}", lab.logs());

@@ -6,7 +6,7 @@ use cluster_seeds::Chance;
 use cluster_state::View;
 use cluster_types::{
     Condition, Dependency, EndpointMode, FailureAction, HealthSpec, HealthTest, NetworkAttachment, NetworkMode, NodeLoss, Overlap,
-    Protocol, PublishMode, PublishedPort, RestartCondition, Schedule, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder,
+    Protocol, PublishMode, PublishedPort, Ratio, RestartCondition, Schedule, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder,
 };
 
 use super::data::Data;
@@ -129,7 +129,17 @@ pub(crate) fn random(name: &str, view: &View, chance: &mut Chance) -> ServiceSpe
     spec.depends_on = depends_on(name, chance);
     data::random(spec.mode, chance).apply(&mut spec);
     SpecEdit::Network(network(name, chance)).apply(&mut spec);
+    route(&mut spec);
     spec
+}
+
+/// Services with canaries have a route and are judged; some others have a route too.
+fn route(spec: &mut ServiceSpec) {
+    let has_canaries = spec.update.canary > 0;
+    if spec.task.network_ids().next().is_some() && (has_canaries || spec.task.restart.delay.is_zero()) {
+        spec.routes.extend(format!("https://{}.example,drain=5s", spec.name).parse());
+        (spec.update.judge, spec.update.canary_share) = has_canaries.then_some((Duration::ZERO, Ratio(100))).unzip();
+    }
 }
 
 /// Few services share the network of another one, and none in a circle.

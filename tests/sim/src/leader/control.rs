@@ -8,11 +8,12 @@ mod volume;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_decide::{network, rebalance, revision, validate};
+use cluster_decide::{canary, network, rebalance, revision, validate};
 use cluster_state::View;
+use cluster_types::route::Answers;
 use cluster_types::{
     Author, Change, Entry, EntryMode, IdStream, Meta, Network, NetworkId, NetworkSpec, Node, NodeDescription, NodeNetwork, NodeStatus,
-    Object, ObjectKey, RequestId, Service, ServiceStep, Timestamp,
+    Object, ObjectKey, RequestId, Service, ServiceStep, Steer, Timestamp,
 };
 
 pub(crate) use self::image::needs;
@@ -98,10 +99,7 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
             let step = ServiceStep::RollBack { from: service.spec_version, to, author: author() };
             Ok(vec![Change::Service(service.id, step)])
         }
-        Wish::Steer(name, steer) => {
-            let service = view.service_by_name(name).ok_or("there is no such service")?;
-            Ok(vec![Change::Service(service.id, ServiceStep::Steer(service.spec_version, *steer))])
-        }
+        Wish::Steer(name, steer) => Ok(steered(view.service_by_name(name).ok_or("there is no such service")?, *steer)),
         Wish::Value(kind, name, deed) => value::changes(view, (*kind, name), deed, request.key),
         Wish::Image(deed) => image::changes(view, deed, now, request.key),
         Wish::Deploy(_) | Wish::RemoveVolume(..) | Wish::MoveVolumes(..) => Err("it takes more than one look at the state".to_owned()),
@@ -141,4 +139,18 @@ fn create_network(view: &View, id: NetworkId, spec: &NetworkSpec) -> Result<Vec<
     };
     let network = Network { meta: Meta::default(), id, spec: spec.clone(), subnet, blocks: BTreeMap::new() };
     Ok(vec![Change::Create(Object::Network(Arc::new(network)))])
+}
+
+/// No requests are simulated. Canaries that wait for a verdict get the figures that the user would have steered by: good, bad or too few.
+fn steered(service: &Service, steer: Steer) -> Vec<Change> {
+    if !service.awaits_verdict() {
+        return vec![Change::Service(service.id, ServiceStep::Steer(service.spec_version, steer))];
+    }
+    let answers = |errors| Answers { statuses: [0, 5_000, 0, 0, errors], ..Answers::default() };
+    let new = match steer {
+        Steer::Promote => answers(0),
+        Steer::Pause => answers(500),
+        Steer::Resume => Answers::default(),
+    };
+    canary::judge(service, &canary::Sides { new, old: answers(0) }, std::time::Duration::ZERO)
 }

@@ -60,6 +60,6 @@ pub(crate) fn shows(view: &ViewItems, address: Ipv4Addr) -> bool {
         ViewItem::Service(service) => {
             service.networks.iter().any(|network| network.endpoints.iter().any(|endpoint| endpoint.address == address))
         }
-        ViewItem::Own(_) | ViewItem::Peer(_) | ViewItem::Network(_) => false,
+        ViewItem::Own(_) | ViewItem::Peer(_) | ViewItem::Network(_) | ViewItem::Routing(_) => false,
     })
 }

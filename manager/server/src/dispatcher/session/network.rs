@@ -4,13 +4,16 @@
 use std::collections::BTreeSet;
 
 use cluster_api::pb::manager_message::Item;
-use cluster_api::pieces;
+use cluster_api::{pb, pieces};
 use cluster_decide::drain;
 use cluster_state::View;
 use cluster_types::{Delivery, TaskAssignment, TaskId, TaskState, Timestamp, Version, ViewItems, ViewKey};
 
 use super::{Ended, Session};
 use crate::looks::Look;
+
+/// Containers that one node may say it waits for.
+const ANSWERING: usize = 10_000;
 
 /// What the node was shown.
 #[derive(Default)]
@@ -57,6 +60,15 @@ impl Session {
         }
     }
 
+    /// The node's requests that are open go to these, and no new ones do.
+    pub(super) fn answering(&self, answering: pb::Answering) {
+        // What is no address is nobody's.
+        let addresses = answering.addresses.iter().take(ANSWERING).filter_map(|address| address.parse().ok()).collect();
+        if self.handle.set_answering(addresses) {
+            self.core.sessions.answered();
+        }
+    }
+
     /// The node's tasks that are not told yet to stop. While there are any, the session looks again when all nodes have applied a newer view,
     /// and when their time is up.
     pub(super) fn held(&mut self, view: &View) -> BTreeSet<TaskId> {
@@ -66,8 +78,8 @@ impl Session {
             self.core.sessions.let_go(&self.handle);
             return BTreeSet::new();
         }
-        let applied = self.core.sessions.hold(&self.handle);
-        let (held, due) = drain::held(view, self.handle.node, &applied, self.core.clock.now(), self.grace());
+        let traffic = self.core.sessions.hold(&self.handle);
+        let (held, due) = drain::held(view, self.handle.node, &traffic, self.core.clock.now(), self.grace());
         if held.is_empty() {
             self.core.sessions.let_go(&self.handle);
         }

@@ -48,7 +48,8 @@ proptest! {
 fn many() -> Basis {
     let mut view = wishes::host();
     for number in 1..=50_u8 {
-        let endpoints = [1, 2].map(|last| EndpointView { address: Ipv4Addr::new(10, 196, number, last), hostname: String::new() });
+        let endpoints =
+            [1, 2].map(|last| EndpointView { address: Ipv4Addr::new(10, 196, number, last), hostname: String::new(), replica: None });
         let network = ServiceNetworkView {
             network: NetworkId::from_bits(1),
             vip: Some(Ipv4Addr::new(10, 196, 0, number)),
@@ -62,6 +63,7 @@ fn many() -> Basis {
             affinity: EndpointAffinity::None,
             networks: vec![network],
             ports: Vec::new(),
+            routes: None,
         });
         view.insert(item.key(), Arc::new(item));
     }

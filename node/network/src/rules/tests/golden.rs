@@ -20,7 +20,7 @@ fn view() -> ViewItems {
             mode: PublishMode::Ingress,
             address: None,
         };
-        let endpoint = |host: &u8| EndpointView { address: Ipv4Addr::new(10, 196, *host, 9), hostname: String::new() };
+        let endpoint = |host: &u8| EndpointView { address: Ipv4Addr::new(10, 196, *host, 9), hostname: String::new(), replica: None };
         let network = ServiceNetworkView {
             network: NetworkId::from_bits(1),
             vip: Some(Ipv4Addr::new(10, 196, 0, id)),
@@ -35,6 +35,7 @@ fn view() -> ViewItems {
             affinity,
             networks: vec![network],
             ports,
+            routes: None,
         })
     };
     let network = |number: u128, subnet: &str, internal| {

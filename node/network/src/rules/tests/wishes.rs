@@ -30,7 +30,7 @@ fn service(id: u8) -> impl Strategy<Value = ServiceView> {
             network: NetworkId::from_bits(u128::from(network)),
             vip: (!dnsrr).then(|| Ipv4Addr::new(10, 196, 99, 10 * network + id)),
             aliases: Vec::new(),
-            endpoints: endpoints.into_iter().map(|address| EndpointView { address, hostname: String::new() }).collect(),
+            endpoints: endpoints.into_iter().map(|address| EndpointView { address, hostname: String::new(), replica: None }).collect(),
         });
         let port = |(published, protocol)| PublishedPort { target: 80, published, protocol, mode: PublishMode::Ingress, address: None };
         ServiceView {
@@ -40,6 +40,7 @@ fn service(id: u8) -> impl Strategy<Value = ServiceView> {
             affinity: if affinity { EndpointAffinity::ClientIp } else { EndpointAffinity::None },
             networks: networks.collect(),
             ports: ports.into_iter().map(port).collect(),
+            routes: None,
         }
     })
 }

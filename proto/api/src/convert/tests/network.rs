@@ -4,9 +4,9 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use cluster_types::{
-    BlockOwner, Delivery, Endpoint, EndpointAffinity, EndpointMode, EndpointSpec, EndpointView, Network, NetworkAttachment, NetworkPool,
-    NetworkSpec, NetworkView, NodeNetwork, OwnView, PeerView, Protocol, ServiceNetworkView, ServiceView, Subnet, TaskAddress, Version,
-    ViewItem, ViewKey,
+    BlockOwner, Canary, Delivery, Endpoint, EndpointAffinity, EndpointMode, EndpointSpec, EndpointView, Network, NetworkAttachment,
+    NetworkPool, NetworkSpec, NetworkView, NodeNetwork, OwnView, PeerView, Protocol, Ratio, RoutesView, ServiceNetworkView, ServiceView,
+    Subnet, TaskAddress, Version, ViewItem, ViewKey,
 };
 use proptest::collection::{btree_map, vec};
 use proptest::option;
@@ -82,7 +82,7 @@ prop_compose! {
 prop_compose! {
     fn service_network()(
         (network, vip, aliases) in (id(), option::of(ipv4()), texts()),
-        endpoints in vec((ipv4(), text()).prop_map(|(address, hostname)| EndpointView { address, hostname }), 0..3),
+        endpoints in vec((ipv4(), text()).prop_map(|(address, hostname)| EndpointView { address, hostname, replica: None }), 0..3),
     ) -> ServiceNetworkView {
         ServiceNetworkView { network, vip, aliases, endpoints }
     }
@@ -92,8 +92,11 @@ prop_compose! {
     fn service_view()(
         (id, name, mode, affinity) in (id(), text(), mode(), affinity()),
         (networks, ports) in (vec(service_network(), 0..3), vec(port(), 0..3)),
+        (list, is_stopped, canary) in (super::routes(), any::<bool>(), any::<Option<(u64, u32)>>()),
     ) -> ServiceView {
-        ServiceView { id, name, mode, affinity, networks, ports }
+        let canary = canary.map(|(revision, share)| Canary { revision, share: Ratio(share) });
+        let routes = (!list.is_empty()).then_some(RoutesView { list, is_stopped, canary });
+        ServiceView { id, name, mode, affinity, networks, ports, routes }
     }
 }
 

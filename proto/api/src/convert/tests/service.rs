@@ -27,9 +27,10 @@ prop_compose! {
         order in select(vec![UpdateOrder::StopFirst, UpdateOrder::StartFirst]),
         failure_action in select(vec![FailureAction::Pause, FailureAction::Continue, FailureAction::Rollback]),
         (ratio, canary) in any::<(u32, u64)>(),
+        (canary_share, judge) in (option::of(any::<u32>().prop_map(Ratio)), option::of(duration())),
     ) -> UpdateConfig {
         let max_failure_ratio = Ratio(ratio);
-        UpdateConfig { parallelism, delay, order, monitor, failure_action, max_failure_ratio, progress_deadline, canary }
+        UpdateConfig { parallelism, delay, order, monitor, failure_action, max_failure_ratio, progress_deadline, canary, canary_share, judge }
     }
 }
 

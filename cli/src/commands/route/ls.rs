@@ -1,0 +1,42 @@
+//! `cluster route ls`.
+
+use clap::Args;
+use cluster_client::{CertificateView, Client, Failure, Look, ServiceView};
+
+use crate::live;
+use crate::render::output::ListFlags;
+use crate::render::row::RouteRow;
+
+/// Flags of `route ls`.
+#[derive(Debug, Args)]
+pub(crate) struct Ls {
+    #[command(flatten)]
+    list: ListFlags,
+}
+
+/// The filters that it knows.
+const FILTERS: &[&str] = &["host", "service"];
+
+impl Ls {
+    /// Prints the routes by host and path.
+    pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let client = &client.showing();
+        let filters = self.list.filters(FILTERS)?;
+        let (services, certificates) = (client.all::<ServiceView>().await?, client.all::<CertificateView>().await?);
+        let picture = Look::at_routes(client, Vec::new()).await;
+        let routes = services.iter().flat_map(|service| service.spec().routes.iter().map(move |route| (service, route)));
+        let mut rows: Vec<RouteRow<'_>> = routes.map(|(service, route)| RouteRow::of(service, route, &certificates, &picture)).collect();
+        rows.retain(|row| filters.iter().all(|(key, values)| values.iter().any(|value| matches(row, key, value))));
+        rows.sort_by_key(|row| (&row.route.host, row.route.claim()));
+        self.list.show(&rows)?;
+        live::warn(&picture);
+        Ok(())
+    }
+}
+
+fn matches(row: &RouteRow<'_>, key: &str, value: &str) -> bool {
+    match key {
+        "host" => row.route.host.contains(value),
+        _ => row.service.name() == value,
+    }
+}

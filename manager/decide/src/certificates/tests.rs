@@ -1,0 +1,103 @@
+//! Weeks in the life of certificates.
+
+use cluster_types::certificate::Renewal;
+use cluster_types::{Author, Change, Content, Meta, NamedId, Object, ObjectKey, ServiceSpec};
+use proptest::prelude::*;
+
+use super::*;
+use crate::network_view::Fabric;
+use crate::testbed::{Testbed, node_id, service_id, spec};
+
+fn day(number: u32) -> Timestamp {
+    Timestamp::of(number * DAY)
+}
+
+fn bed(routes: &[&str]) -> Testbed {
+    let mut bed = Testbed::new(2);
+    bed.create(1, ServiceSpec { routes: routes.iter().map(|route| route.parse().unwrap()).collect(), ..spec("web", 1) });
+    bed
+}
+
+fn keep(bed: &mut Testbed, name: &str, content: Content) {
+    let id = NamedId::from_bits(bed.view().index().0.into());
+    let named = Named { meta: Meta::default(), id, name: name.to_owned(), labels: BTreeMap::new(), author: Author::default(), content };
+    bed.apply(vec![Change::Create(Object::Named(Arc::new(named)))]);
+}
+
+fn issued(name: &str, directory: Option<&str>) -> Certificate {
+    let renewal = directory.map(|directory| Renewal { directory: directory.to_owned(), at: day(60), ask_at: None });
+    Certificate {
+        issued: Some(Issued { names: vec![name.to_owned()], until: day(90), renewal, ..Issued::default() }),
+        ..Certificate::default()
+    }
+}
+
+fn chores(bed: &Testbed) -> Vec<String> {
+    agenda(&bed.view(), day(1)).iter().map(|(at, name, chore)| format!("{chore:?} {name} on {}", at.0 / day(1).0)).collect()
+}
+
+#[test]
+fn each_name_is_ordered_once_and_outlives_its_route() {
+    let mut bed = bed(&["https://a.x", "https://a.x/api", "http://b.x", "https://c.x,internal", "https://d.y"]);
+    assert_eq!(chores(&bed), ["Order a.x on 0", "Order d.y on 0"]);
+    keep(&mut bed, "a.x", Content::Certificate(issued("a.x", Some(Issuer::USUAL)).into()));
+    keep(&mut bed, "*.y", Content::Certificate(issued("*.y", None).into()));
+    assert_eq!(chores(&bed), ["Order a.x on 60", "Order d.y on 89"]);
+    keep(&mut bed, "first", Content::Issuer(Box::default()));
+    assert_eq!(chores(&bed)[0], "Order a.x on 0");
+    bed.remove(ObjectKey::Service(service_id(1)));
+    assert_eq!(chores(&bed), ["Forget a.x on 90"]);
+}
+
+#[test]
+fn a_wildcard_stands_for_its_hosts_when_it_can_be_had() {
+    let mut bed = bed(&["https://a.x,certificate=*.x"]);
+    assert_eq!(chores(&bed).len(), 2);
+    keep(&mut bed, "first", Content::Issuer(Issuer { dns_program: Some("/hook".to_owned()), ..Issuer::default() }.into()));
+    assert_eq!(chores(&bed), ["Order *.x on 0"]);
+}
+
+#[test]
+fn keys_go_only_where_they_serve() {
+    let mut bed = bed(&["https://a.x"]);
+    for name in ["*.x", "b.x"] {
+        keep(&mut bed, name, Content::Certificate(issued(name, None).into()));
+    }
+    bed.update_node(2, |node| drop(node.labels.insert(cluster_types::route::ROUTER_LABEL.to_owned(), "off".to_owned())));
+    let view = bed.view();
+    assert_eq!([1, 2].map(|node| Fabric::of(&view).certificates(view.node(node_id(node)).unwrap()).len()), [1, 0]);
+}
+
+#[test]
+fn the_fallback_is_asked_after_a_day_or_when_nothing_is_served() {
+    let mut bed = bed(&[]);
+    keep(&mut bed, "fallback", Content::Issuer(Issuer { is_fallback: true, ..Issuer::default() }.into()));
+    let fail = |certificate: &mut Certificate, now| {
+        let issuer = issuer(&bed.view(), certificate, now);
+        set_back(certificate, &issuer, (Fault::Passing, ""), now);
+        issuer.name()
+    };
+    let (mut served, mut new, soon) = (issued("a.x", Some("")), Certificate::default(), day(60).plus(DAY / 1_000));
+    assert_eq!([day(60), soon, day(61), day(62)].map(|now| fail(&mut served, now)), ["first", "first", "fallback", "first"]);
+    assert_eq!([day(60), soon].map(|now| fail(&mut new, now)), ["first", "fallback"]);
+}
+
+proptest! {
+    #[test]
+    fn an_authority_says_no_less_than_five_times_an_hour(faults in proptest::collection::vec(any::<bool>(), 0..60)) {
+        let (mut certificate, mut now, mut refused) = (Certificate::default(), day(1), Vec::new());
+        for is_refused in faults {
+            refused.extend(is_refused.then_some(now));
+            set_back(&mut certificate, &Issuer::default(), (if is_refused { Fault::Refused } else { Fault::Passing }, ""), now);
+            now = certificate.setback.as_ref().unwrap().retry_at;
+        }
+        prop_assert!(refused.windows(5).all(|five| five[4].since(five[0]) > DAY / 24));
+    }
+
+    #[test]
+    fn a_renewal_is_within_the_life_whatever_the_authority_says(since in 0..1_u64 << 42, life in 1_000..1_u64 << 38, window: Option<(u64, u64)>) {
+        let issued = Issued { since: Timestamp(since), until: Timestamp(since + life), ..Issued::default() };
+        let at = renew_at(&issued, window.map(|(from, to)| (Timestamp(from), Timestamp(to))));
+        prop_assert!(issued.since < at && at < issued.until);
+    }
+}

@@ -1,0 +1,58 @@
+//! What routers need beside the services: what holds for all routes, the answers to challenges, and the certificates.
+
+use std::sync::Arc;
+
+use cluster_state::View;
+use cluster_types::{Content, Event, Format, Items, Node, NodeValue, Object, RoutingView, ViewItem};
+
+use crate::{certificates, routes};
+
+/// The newest so many are answered: orders pile up while an authority fails, and the item must fit one message.
+const CHALLENGES: usize = 500;
+
+/// See the module. Made once for all nodes.
+#[derive(Debug, Clone, Default)]
+pub(super) struct ForRouters {
+    /// None when there is nothing to say: a node of an earlier version could not read it.
+    item: Option<Arc<ViewItem>>,
+    certificates: Arc<Items<NodeValue>>,
+}
+
+impl ForRouters {
+    pub(super) fn of(view: &View) -> Self {
+        let mut open: Vec<_> =
+            certificates::all(view).filter_map(|(named, it)| Some((named.meta.version, &named.name, it.answer()?))).collect();
+        open.sort_unstable();
+        let challenges = open.into_iter().rev().take(CHALLENGES).map(|(_, name, answer)| (name.clone(), answer.clone())).collect();
+        let item = RoutingView { routing: routes::routing(view).clone(), challenges, is_off: false };
+        let item = (item != RoutingView::default()).then(|| Arc::new(ViewItem::Routing(item)));
+        Self { item, certificates: Arc::new(certificates::served(view)) }
+    }
+
+    pub(super) fn item(&self, node: &Node) -> Option<Arc<ViewItem>> {
+        if is_off(node) {
+            Some(Arc::new(ViewItem::Routing(RoutingView { is_off: true, ..RoutingView::default() })))
+        } else {
+            self.item.clone()
+        }
+    }
+
+    pub(super) fn certificates(&self, node: &Node) -> Arc<Items<NodeValue>> {
+        if node.spec.routes() { Arc::clone(&self.certificates) } else { Arc::default() }
+    }
+}
+
+pub(super) fn is_off(node: &Node) -> bool {
+    !node.spec.routes() && node.knows(Format::ROUTES)
+}
+
+/// Whether an event changes any of it.
+pub(super) fn is_changed_by(event: &Event) -> bool {
+    let both = [event.before.as_ref(), event.after()];
+    let [before, after] = both.map(|object| {
+        let certificate = object.and_then(Object::object).and_then(|named| named.content.certificate());
+        (certificate.and_then(|it| it.answer()), certificate.and_then(|it| Some(&it.issued.as_ref()?.bundle)))
+    });
+    let is_routing = event.object.object().is_some_and(|named| matches!(named.content, Content::Routing(_)));
+    before != after || is_routing || routes::are_changed_by(event)
+}

@@ -1,0 +1,17 @@
+//! News of a certificate: it came, it did not, it went.
+
+use cluster_types::Certificate;
+
+use super::Told;
+
+pub(super) fn tell(certificate: &Certificate, before: Option<&Certificate>, is_gone: bool) -> Option<Told> {
+    let (had, failed) = (before.and_then(|it| it.issued.as_ref()), before.and_then(|it| it.setback.as_ref()));
+    match (&certificate.issued, &certificate.setback) {
+        _ if is_gone => Some(Told::new("remove", "removed")),
+        (Some(issued), _) if had.is_none_or(|had| had.bundle != issued.bundle) => {
+            Some(Told::new(if had.is_some() { "update" } else { "create" }, format!("issued by {}", issued.signer)))
+        }
+        (_, Some(setback)) if failed.is_none_or(|failed| failed.why != setback.why) => Some(Told::new("failed", &setback.why)),
+        _ => None,
+    }
+}

@@ -1,0 +1,148 @@
+//! Traefik's middlewares in our words.
+
+use cluster_types::route::Middleware;
+
+use super::sheet::Sheet;
+use super::{Reader, bare};
+
+/// Middlewares that one name may stand for, through chains of chains.
+const MOST: usize = 64;
+/// Options of `headers` that set one header of the answer: to this value, or to their own.
+const HEADERS: [(&str, &str, Option<&str>); 10] = [
+    ("framedeny", "x-frame-options", Some("DENY")),
+    ("customframeoptionsvalue", "x-frame-options", None),
+    ("contenttypenosniff", "x-content-type-options", Some("nosniff")),
+    ("browserxssfilter", "x-xss-protection", Some("1; mode=block")),
+    ("custombrowserxssvalue", "x-xss-protection", None),
+    ("contentsecuritypolicy", "content-security-policy", None),
+    ("contentsecuritypolicyreportonly", "content-security-policy-report-only", None),
+    ("referrerpolicy", "referrer-policy", None),
+    ("permissionspolicy", "permissions-policy", None),
+    ("featurepolicy", "feature-policy", None),
+];
+/// Options without which others would get in than the labels say, and what to do about each.
+const GUARDS: [(&str, &str); 5] = [
+    ("usersfile", "hosts read no files of users: put its lines into basicauth.users"),
+    ("headerfield", "the user's name is in the header Authorization alone"),
+    ("ipstrategy", "name the balancers instead: cluster route settings --trust ADDRESS"),
+    ("authresponseheadersregex", "name the headers in authResponseHeaders"),
+    ("allowedhosts", "name the hosts in the rule"),
+];
+
+/// Keys and values of our options.
+type Options = Vec<(&'static str, String)>;
+
+impl Reader<'_> {
+    /// Adds what a name stands for: what labels of the stack define, else what has the name in the whole cluster.
+    pub(super) fn middleware(&mut self, name: &str, chain: &mut Vec<Middleware>, met: &mut Vec<String>) -> Result<(), String> {
+        let front = format!("http.middlewares.{}", bare(name).to_lowercase());
+        let mut sheets = [self.sheet].into_iter().chain(self.siblings).filter(|_| !name.ends_with("@file"));
+        let Some(sheet) = sheets.find(|sheet| !sheet.names(&front).is_empty()) else {
+            chain.push(Middleware::Use(bare(name).to_owned()));
+            return Ok(());
+        };
+        met.push(name.to_owned());
+        if met.len() > MOST {
+            return Err(format!("middleware {} is a chain that has itself in it, or more than {MOST} others", met[0]));
+        }
+        let within = |why: String| format!("middleware {name}: {why}");
+        for kind in sheet.names(&front) {
+            let part = Part { sheet, front: format!("{front}.{kind}") };
+            if sheet.flag(&part.front) == Some(false) {
+                continue;
+            }
+            if kind == "chain" {
+                sheet.list(&part.key("middlewares")).iter().try_for_each(|inner| self.middleware(inner, chain, met))?;
+                continue;
+            }
+            for (key, value) in part.options(&kind, self).map_err(within)? {
+                chain.push(Middleware::read(key, &value).map_err(within)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Where one of Traefik's services is, which the labels of any service of the stack may define.
+    fn place_of(&self, name: &str) -> String {
+        let key = format!("http.services.{}.loadbalancer.server.port", bare(name).to_lowercase());
+        let found = [self.sheet].into_iter().chain(self.siblings).find_map(|sheet| Some(format!("{}:{}", sheet.service, sheet.get(&key)?)));
+        found.unwrap_or_else(|| bare(name).to_owned())
+    }
+}
+
+/// The labels of one middleware.
+struct Part<'a> {
+    sheet: &'a Sheet,
+    front: String,
+}
+
+impl Part<'_> {
+    fn options(&self, kind: &str, reader: &Reader<'_>) -> Result<Options, String> {
+        if let Some((option, fix)) = GUARDS.iter().find(|(option, _)| !self.sheet.unread(&self.key(option)).is_empty()) {
+            return Err(format!("{option} cannot be honoured: {fix}"));
+        }
+        let replaced = || format!("{} {}", self.text("regex"), self.text("replacement"));
+        Ok(match kind {
+            "redirectscheme" if self.text("scheme") == "https" => {
+                vec![("to-https", if self.is("permanent") { "permanent" } else { "" }.into())]
+            }
+            "redirectregex" => vec![(if self.is("permanent") { "redirect-permanent" } else { "redirect" }, replaced())],
+            "replacepathregex" => vec![("rewrite", replaced())],
+            "replacepath" => vec![("rewrite", format!("^.* {}", self.text("path")))],
+            "stripprefix" => vec![("strip", self.words("prefixes"))],
+            "stripprefixregex" => vec![("rewrite", format!("^(?:{})/? /", self.words("regex").replace(' ', "|")))],
+            "addprefix" => vec![("prefix", self.text("prefix").into())],
+            "basicauth" if self.is("removeheader") => {
+                vec![("basic-auth", self.words("users")), ("request-header", "authorization:".into())]
+            }
+            "basicauth" => vec![("basic-auth", self.words("users"))],
+            "forwardauth" => vec![("forward-auth", format!("{} {}", self.text("address"), self.words("authresponseheaders")))],
+            "ipallowlist" | "ipwhitelist" => vec![("allow", self.words("sourcerange"))],
+            "buffering" if ["", "0"].contains(&self.text("maxrequestbodybytes")) => Vec::new(),
+            "buffering" => vec![("max-body", self.text("maxrequestbodybytes").into())],
+            "compress" => vec![("compress", String::new())],
+            "errors" => {
+                let page = format!("http://{}/{}", reader.place_of(self.text("service")), self.text("query").trim_start_matches('/'));
+                vec![("error-page", format!("{page} {}", self.words("status")))]
+            }
+            "headers" => self.headers(),
+            // Routers try again and leave failing replicas alone by themselves.
+            "retry" | "circuitbreaker" | "contenttype" => Vec::new(),
+            _ => return Err(format!("hosts cannot do this {kind}: take it out of the router's middlewares")),
+        })
+    }
+
+    fn headers(&self) -> Options {
+        let mut options = Options::from_iter(self.is("sslredirect").then(|| ("to-https", "permanent".to_owned())));
+        for (option, key) in [("customrequestheaders.", "request-header"), ("customresponseheaders.", "response-header")] {
+            options.extend(self.sheet.below(&self.key(option)).iter().map(|(name, value)| (key, format!("{name}: {value}"))));
+        }
+        // An answer meets the last middleware first, and a value of one's own counts more than a fixed one.
+        for (option, name, fixed) in HEADERS.into_iter().rev() {
+            let value = if fixed.is_some() { fixed.filter(|_| self.is(option)) } else { self.sheet.get(&self.key(option)) };
+            options.extend(value.map(|value| ("response-header", format!("{name}: {value}"))));
+        }
+        if self.is("stsseconds") {
+            let more = [("stsincludesubdomains", "; includeSubDomains"), ("stspreload", "; preload")];
+            let more: String = more.into_iter().filter_map(|(option, words)| self.is(option).then_some(words)).collect();
+            options.push(("response-header", format!("strict-transport-security: max-age={}{more}", self.text("stsseconds"))));
+        }
+        options
+    }
+
+    fn key(&self, option: &str) -> String {
+        format!("{}.{option}", self.front)
+    }
+
+    fn text(&self, option: &str) -> &str {
+        self.sheet.get(&self.key(option)).unwrap_or_default()
+    }
+
+    fn words(&self, option: &str) -> String {
+        self.sheet.list(&self.key(option)).join(" ")
+    }
+
+    fn is(&self, option: &str) -> bool {
+        self.sheet.flag(&self.key(option)).unwrap_or_default()
+    }
+}

@@ -1,0 +1,154 @@
+//! Gets and renews the certificates of routes, on the leader. What is due and whom to ask is for `decide::certificates`.
+//!
+//! Each step of an order is in the log before the next one is taken, so the next leader goes on with the same order.
+
+mod authority;
+pub(crate) mod bundle;
+mod check;
+mod dns;
+mod order;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_api::ApiError;
+use cluster_decide::certificates::{self, Chore, Fault};
+use cluster_decide::routes;
+use cluster_raft::Feed;
+use cluster_types::{Author, Certificate, Change, Content, Event, Named, NamedKind, ObjectKey, Version};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+
+pub(crate) use self::authority::reach;
+use crate::core::Core;
+use crate::request::Key;
+
+/// Names that are worked on at the same time.
+const AT_ONCE: usize = 8;
+/// The wall's clock may be set while the leader sleeps.
+const LONGEST_SLEEP: Duration = Duration::from_secs(600);
+/// Between two looks at all routes, and after the log has refused.
+const BREATH: Duration = Duration::from_millis(250);
+/// For one try as a whole.
+const PATIENCE: Duration = Duration::from_secs(900);
+
+/// How a try came to nothing, with words for people.
+struct Failed(Fault, String);
+
+/// The work on one name.
+struct Case<'a> {
+    core: &'a Core,
+    name: String,
+    /// Its object as this case saw or wrote it last. Whoever changes it meanwhile ends the case.
+    known: Option<Arc<Named>>,
+    certificate: Certificate,
+}
+
+/// Does what is due, until it is dropped.
+pub(crate) async fn run(core: &Core) {
+    let (_, mut feed) = core.raft.subscribe();
+    let (mut cases, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
+    loop {
+        let (view, now) = (core.raft.view(), core.clock.wall());
+        let mut sleep = LONGEST_SLEEP;
+        for (at, name, chore) in certificates::agenda(&view, now) {
+            if at > now {
+                sleep = sleep.min(at.since(now));
+            } else if busy.len() < AT_ONCE && busy.insert(name.clone()) {
+                let known = view.named_by_name(NamedKind::Certificate, &name).cloned();
+                let certificate = known.as_ref().and_then(|named| named.content.certificate()).cloned().unwrap_or_default();
+                cases.push(Case { core, name, known, certificate }.attend(chore));
+            }
+        }
+        let news = async {
+            while matches!(feed.next().await, Some(Feed::Applied(applied)) if !applied.events.iter().any(matters)) {}
+            tokio::time::sleep(BREATH).await;
+        };
+        tokio::select! {
+            Some(name) = cases.next() => drop(busy.remove(&name)),
+            _ = tokio::time::timeout(sleep, news) => {}
+        }
+    }
+}
+
+fn matters(event: &Event) -> bool {
+    let kind = event.object.object().map(|named| named.content.kind());
+    matches!(kind, Some(NamedKind::Certificate | NamedKind::Issuer)) || routes::are_changed_by(event)
+}
+
+impl Case<'_> {
+    /// Gives its name back at its end.
+    async fn attend(mut self, chore: Chore) -> String {
+        let written = match chore {
+            Chore::Order => self.try_once().await,
+            Chore::Ask => self.ask().await,
+            Chore::Forget => self.forget().await,
+        };
+        if let Err(error) = written {
+            tracing::warn!(name = self.name, %error, "what became of a certificate is not in the log");
+            tokio::time::sleep(20 * BREATH).await;
+        }
+        self.name
+    }
+
+    async fn try_once(&mut self) -> Result<(), ApiError> {
+        // A leader that cannot write, as with a full disk, would lose each order that it places.
+        self.core.unique_index().await?;
+        let issuer = certificates::issuer(&self.core.raft.view(), &self.certificate, self.core.clock.wall());
+        let tried = tokio::time::timeout(PATIENCE, self.obtain(&issuer)).await;
+        match tried.unwrap_or_else(|_| Err(Failed::passing("the authority does not come to an end"))) {
+            Ok(issued) => {
+                tracing::info!(name = self.name, issuer = issuer.directory, "a certificate has come");
+                self.certificate = Certificate { issued: Some(issued), order: None, setback: None, proof: self.certificate.proof };
+            }
+            Err(Failed(fault, why)) => {
+                tracing::warn!(name = self.name, issuer = issuer.directory, why, "no certificate");
+                if why == authority::FORGOTTEN {
+                    authority::forget(self.core, &issuer).await?;
+                }
+                certificates::set_back(&mut self.certificate, &issuer, (fault, &why), self.core.clock.wall());
+            }
+        }
+        self.save().await.map(drop)
+    }
+
+    async fn ask(&mut self) -> Result<(), ApiError> {
+        if let Some(issued) = &mut self.certificate.issued {
+            authority::advise(self.core, issued).await;
+        }
+        self.save().await.map(drop)
+    }
+
+    async fn forget(&self) -> Result<(), ApiError> {
+        let remove = self.known.iter().map(|named| Change::Remove { key: ObjectKey::Named(named.id), expect: Some(named.meta.version) });
+        self.core.propose(Key::random(), remove.collect()).await.map(drop)
+    }
+
+    /// Writes what it has come to, and gives the version of that.
+    async fn save(&mut self) -> Result<Version, ApiError> {
+        let content = Content::Certificate(self.certificate.clone().into());
+        let named = self.core.keep(Key::random(), self.known.as_deref(), &self.name, author(), content).await?;
+        Ok(self.known.insert(named).meta.version)
+    }
+}
+
+fn author() -> Author {
+    Author { by: "acme".to_owned(), message: String::new() }
+}
+
+impl Failed {
+    fn passing(why: impl ToString) -> Self {
+        Self(Fault::Passing, why.to_string())
+    }
+
+    fn refused(why: impl ToString) -> Self {
+        Self(Fault::Refused, why.to_string())
+    }
+}
+
+impl From<ApiError> for Failed {
+    fn from(error: ApiError) -> Self {
+        Self::passing(error)
+    }
+}

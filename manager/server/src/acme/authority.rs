@@ -1,0 +1,151 @@
+//! The way to an authority, and the cluster's account there. Whatever it answers takes bounded time and memory.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use bytes::Bytes;
+use cluster_api::ApiError;
+use cluster_decide::certificates;
+use cluster_types::certificate::Issued;
+use cluster_types::{Content, Issuer, NamedKind};
+use futures::future::BoxFuture;
+use http_body_util::{BodyExt as _, Limited};
+use instant_acme::{Account, BodyWrapper, BytesResponse, Error, ExternalAccountKey, HttpClient, NewAccount};
+
+use super::{Failed, author, bundle};
+use crate::core::Core;
+use crate::request::Key;
+
+/// For one request.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// For the look at a new authority, while a user waits.
+const GLANCE: Duration = Duration::from_secs(4);
+/// Bytes of one answer.
+const ANSWER: usize = 256 << 10;
+/// Between two questions when to renew: at least, after a failure, and at most.
+const ASKED_AFTER: [Duration; 3] = [Duration::from_secs(60), Duration::from_secs(3_600), Duration::from_secs(12 * 3_600)];
+
+/// Why a try failed after which another account is made.
+pub(super) const FORGOTTEN: &str = "the authority no longer knows the cluster's account";
+
+struct Way(reqwest::Client);
+
+impl Way {
+    fn to(issuer: &Issuer) -> Result<Self, String> {
+        let mut client = reqwest::Client::builder().https_only(true).timeout(PATIENCE).user_agent("cluster");
+        if let Some(roots) = &issuer.roots {
+            client = client.tls_certs_only(reqwest::Certificate::from_pem_bundle(roots.as_bytes()).map_err(|error| causes(&error))?);
+        }
+        client.build().map(Self).map_err(|error| causes(&error))
+    }
+}
+
+impl HttpClient for Way {
+    fn request(&self, request: http::Request<BodyWrapper<Bytes>>) -> BoxFuture<'static, Result<BytesResponse, Error>> {
+        let client = self.0.clone();
+        Box::pin(async move {
+            let (parts, body) = request.into_parts();
+            let Ok(body) = body.collect().await;
+            let sent = client.request(parts.method, parts.uri.to_string()).headers(parts.headers).body(body.to_bytes()).send();
+            let answer = http::Response::from(sent.await.map_err(|error| Error::Other(error.into()))?);
+            Ok(answer.map(|body| Limited::new(body, ANSWER)).into())
+        })
+    }
+}
+
+/// Looks whether an authority answers.
+///
+/// # Errors
+/// What came in the place of an answer.
+pub(crate) async fn reach(issuer: &Issuer) -> Result<(), String> {
+    let answer = Way::to(issuer)?.0.get(&issuer.directory).timeout(GLANCE).send().await;
+    answer.and_then(reqwest::Response::error_for_status).map(drop).map_err(|error| causes(&error))
+}
+
+/// The cluster's account, made when it is first needed.
+pub(super) async fn account(core: &Core, issuer: &Issuer) -> Result<Account, Failed> {
+    let builder = Account::builder_with_http(Box::new(Way::to(issuer).map_err(Failed::passing)?));
+    let turn = if issuer.account.is_none() { Some(core.enrolments.lock().await) } else { None };
+    let view = core.raft.view();
+    let is_same = |now: &Issuer| now.directory == issuer.directory;
+    let issuer = certificates::issuers(&view).into_iter().find(is_same).ok_or_else(|| Failed::passing("another authority was set"))?;
+    if let Some(account) = &issuer.account {
+        drop(turn);
+        return Ok(builder.from_credentials(serde_json::from_slice(account.bytes()).map_err(Failed::passing)?).await?);
+    }
+    let contact = issuer.email.as_ref().map(|email| format!("mailto:{email}"));
+    let contact = contact.as_deref();
+    let wish = NewAccount { contact: contact.as_slice(), terms_of_service_agreed: true, only_return_existing: false };
+    let (account, credentials) = builder.create(&wish, issuer.directory.clone(), binding(&issuer)?.as_ref()).await?;
+    let issuer = Issuer { account: Some(serde_json::to_vec(&credentials).map_err(Failed::passing)?.into()), ..issuer };
+    let known = view.named_by_name(NamedKind::Issuer, issuer.name()).map(|known| &**known);
+    core.keep(Key::random(), known, issuer.name(), author(), Content::Issuer(issuer.into())).await?;
+    Ok(account)
+}
+
+/// Gives the account up, unless there is another one already.
+pub(super) async fn forget(core: &Core, issuer: &Issuer) -> Result<(), ApiError> {
+    let view = core.raft.view();
+    let Some(known) = view.named_by_name(NamedKind::Issuer, issuer.name()).filter(|known| known.content.issuer() == Some(issuer)) else {
+        return Ok(());
+    };
+    let content = Content::Issuer(Issuer { account: None, ..issuer.clone() }.into());
+    core.keep(Key::random(), Some(known), issuer.name(), author(), content).await.map(drop)
+}
+
+fn binding(issuer: &Issuer) -> Result<Option<ExternalAccountKey>, Failed> {
+    let Some((id, key)) = &issuer.binding else { return Ok(None) };
+    let key = BASE64_URL_SAFE_NO_PAD.decode(String::from_utf8_lossy(key.bytes()).trim().trim_end_matches('='));
+    Ok(Some(ExternalAccountKey::new(id.clone(), &key.map_err(|_| Failed::passing("the key of --eab-key-file is not in base64url"))?)))
+}
+
+/// Asks when a certificate is to be renewed, and takes note of that and of when to ask again (RFC 9773).
+pub(super) async fn advise(core: &Core, issued: &mut Issued) {
+    let Some(mut renewal) = issued.renewal.clone() else { return };
+    let [least, after_failure, most] = ASKED_AFTER;
+    let asked = async {
+        let issuer = certificates::issuers(&core.raft.view()).into_iter().find(|it| it.directory == renewal.directory)?;
+        Some(account(core, &issuer).await.ok()?.renewal_info(&bundle::identifier(issued)?).await)
+    };
+    let pause = match asked.await {
+        Some(Ok((advice, pause))) => {
+            let window = [advice.suggested_window.start, advice.suggested_window.end].map(|at| bundle::moment(at.unix_timestamp()));
+            renewal.at = certificates::renew_at(issued, Some(window.into()));
+            Some(pause.clamp(least, most))
+        }
+        Some(Err(Error::Unsupported(_))) => None,
+        Some(Err(_)) | None => Some(after_failure),
+    };
+    renewal.ask_at = pause.map(|pause| core.clock.wall().plus(pause));
+    issued.renewal = Some(renewal);
+}
+
+impl From<Error> for Failed {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Api(problem) if problem.r#type.as_ref().is_some_and(|kind| kind.ends_with(":accountDoesNotExist")) => {
+                Self::refused(FORGOTTEN)
+            }
+            Error::Api(problem) => {
+                let kind = problem.r#type.unwrap_or_default();
+                let why = format!("the authority says: {}", problem.detail.as_ref().unwrap_or(&kind));
+                let passes = problem.status >= Some(500) || kind.ends_with(":badNonce") || kind.ends_with(":serverInternal");
+                if passes { Self::passing(why) } else { Self::refused(why) }
+            }
+            Error::Other(cause) if cause.is::<reqwest::Error>() => {
+                Self::passing(format!("the authority does not answer: {}", causes(&*cause)))
+            }
+            // A page of whatever stands before an authority that is away.
+            Error::Json(_) | Error::Str(_) => Self::passing(format!("the authority's answer cannot be read: {error}")),
+            other => Self::refused(format!("the authority's answer cannot be used: {other}")),
+        }
+    }
+}
+
+/// What failed, and the cause at the bottom of it.
+fn causes(error: &dyn std::error::Error) -> String {
+    std::iter::successors(error.source(), |cause| cause.source())
+        .last()
+        .map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
+}

@@ -1,0 +1,93 @@
+//! Reads a certificate with its key, whoever brings it. What passes here every router can serve.
+
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use cluster_types::Timestamp;
+use cluster_types::certificate::Issued;
+use instant_acme::CertificateIdentifier;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
+use x509_parser::prelude::{GeneralName, X509Certificate};
+
+/// Bytes of a chain with its key.
+const BYTES: usize = 64 << 10;
+/// How far an authority's clock may be ahead.
+const SKEW: Duration = Duration::from_secs(300);
+
+/// Both are PEM. `key` is empty where the chain's file has it.
+///
+/// # Errors
+/// Why no client would take it.
+pub(crate) fn read(chain: &str, key: &str, now: Timestamp) -> Result<Issued, String> {
+    let bundle = format!("{}\n{key}", chain.trim_end()).into_bytes();
+    if bundle.len() > BYTES {
+        return Err(format!("it has more than {BYTES} bytes"));
+    }
+    let chain: Vec<_> = CertificateDer::pem_slice_iter(&bundle).collect::<Result<_, _>>().map_err(|_| "it is not in PEM")?;
+    let first = chain.first().ok_or("it has no part that begins with BEGIN CERTIFICATE")?;
+    let (_, leaf) = x509_parser::parse_x509_certificate(first).map_err(|error| format!("it cannot be read: {error}"))?;
+    let key = PrivateKeyDer::from_pem_slice(&bundle).map_err(|_| "there is no private key in PEM, or it has a password")?;
+    let paired = CertifiedKey::from_der(chain.clone(), key, &rustls::crypto::aws_lc_rs::default_provider());
+    paired.map_err(|error| format!("the key is not that of the chain's first certificate, or too weak ({error})"))?;
+    let (life, names) = (leaf.validity(), names(&leaf));
+    let until = moment(life.not_after.timestamp());
+    if until <= now || moment(life.not_before.timestamp()) > now.plus(SKEW) {
+        return Err(format!("it is valid from {} to {}, and not now", life.not_before, life.not_after));
+    }
+    if names.is_empty() {
+        return Err("it has no subjectAltName, and clients look at nothing else".to_owned());
+    }
+    let signer = leaf.issuer().iter_common_name().find_map(|name| name.as_str().ok()).map_or_else(|| leaf.issuer().to_string(), Into::into);
+    Ok(Issued { bundle: bundle.into(), names, signer, since: now, until, renewal: None })
+}
+
+fn names(leaf: &X509Certificate<'_>) -> Vec<String> {
+    let all = leaf.subject_alternative_name().ok().flatten().into_iter().flat_map(|names| &names.value.general_names);
+    let name = |name: &GeneralName<'_>| match name {
+        GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
+        GeneralName::IPAddress(bytes) => <[u8; 4]>::try_from(*bytes).ok().map(|bytes| Ipv4Addr::from(bytes).to_string()),
+        _ => None,
+    };
+    all.filter_map(name).collect()
+}
+
+/// What its authority knows it by.
+pub(super) fn identifier(issued: &Issued) -> Option<CertificateIdentifier<'static>> {
+    CertificateIdentifier::try_from(&CertificateDer::from_pem_slice(issued.bundle.bytes()).ok()?).ok()
+}
+
+pub(super) fn moment(seconds: i64) -> Timestamp {
+    Timestamp::of(Duration::from_secs(seconds.try_into().unwrap_or_default()))
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertificateParams, KeyPair, date_time_ymd};
+
+    use super::*;
+
+    #[test]
+    fn what_no_client_would_take_is_refused() {
+        let (key, now) = (KeyPair::generate().unwrap(), moment(date_time_ymd(2030, 6, 1).unix_timestamp()));
+        let made = |names: &[&str], year| {
+            let mut params = CertificateParams::new(names.iter().map(ToString::to_string).collect::<Vec<_>>()).unwrap();
+            (params.not_before, params.not_after) = (date_time_ymd(year, 1, 1), date_time_ymd(year + 1, 1, 1));
+            params.self_signed(&key).unwrap().pem()
+        };
+        let (good, own) = (made(&["*.Shop.example", "10.0.0.1"], 2030), key.serialize_pem());
+        assert_eq!(read(&good, &own, now).unwrap().names, ["*.shop.example", "10.0.0.1"]);
+        assert!(read(&format!("{own}{good}"), "", now).is_ok());
+        for (chain, key, why) in [
+            (made(&["a"], 2028), own.clone(), "not now"),
+            (made(&["a"], 2031), own.clone(), "not now"),
+            (made(&[], 2030), own.clone(), "subjectAltName"),
+            (good.clone(), KeyPair::generate().unwrap().serialize_pem(), "not that of"),
+            (good, String::new(), "no private key"),
+            ("hello".to_owned(), own, "BEGIN CERTIFICATE"),
+        ] {
+            assert!(read(&chain, &key, now).unwrap_err().contains(why), "{why}");
+        }
+    }
+}

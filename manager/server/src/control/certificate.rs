@@ -1,0 +1,69 @@
+//! Certificates of routes and their authorities, as users see and steer them. Ordering is for `acme`.
+
+use cluster_api::{ApiError, FieldError, pb};
+use cluster_decide::{certificates, validate};
+use cluster_types::{Certificate, Content, Issuer, NamedKind};
+
+use super::by::By;
+use super::{named, needed, reference};
+use crate::acme::{self, bundle};
+use crate::core::{Core, Freshness};
+use crate::request::Key;
+
+/// Keeps a certificate under its first name, in the place of what has that.
+pub(super) async fn import(core: &Core, key: Key, by: &By, request: pb::ImportCertificateRequest) -> Result<pb::Named, ApiError> {
+    let issued = bundle::read(&request.chain, &request.key, core.clock.wall()).map_err(|why| FieldError::new("certificate", why))?;
+    let name = issued.names.first().cloned().unwrap_or_default();
+    let content = Content::Certificate(Certificate { issued: Some(issued), ..Certificate::default() }.into());
+    named::sound(validate::content(&name, &content))?;
+    let view = core.read_current().await?;
+    let known = view.named_by_name(NamedKind::Certificate, &name).map(|known| &**known);
+    Ok((&*core.keep(key, known, &name, by.author(String::new())?, content).await?).into())
+}
+
+/// Has the next one ordered now, whatever pause was to be kept.
+pub(super) async fn renew(core: &Core, key: Key, by: &By, request: pb::RenewCertificateRequest) -> Result<pb::Named, ApiError> {
+    let (view, now) = (core.read_current().await?, core.clock.wall());
+    let known = reference::named(&view, NamedKind::Certificate, &request.reference)?;
+    let mut certificate = known.content.certificate().cloned().unwrap_or_default();
+    if let Some(issued) = &mut certificate.issued {
+        let hint = format!("import the next one, or have one ordered: cluster certificate rm '{}'", known.name);
+        let renewal = issued.renewal.as_mut().ok_or_else(|| ApiError::precondition(format!("{} was imported", known.name)).hint(hint))?;
+        (renewal.at, renewal.ask_at) = (now, renewal.ask_at.map(|at| at.max(now)));
+    }
+    certificate.setback.iter_mut().for_each(|setback| setback.retry_at = now);
+    Ok((&*core.keep(key, Some(known), &known.name, by.author(String::new())?, Content::Certificate(certificate.into())).await?).into())
+}
+
+pub(super) async fn remove(core: &Core, key: Key, request: pb::RemoveNamedRequest) -> Result<pb::RemoveNamedResponse, ApiError> {
+    named::remove(core, key, NamedKind::Certificate, request).await
+}
+
+pub(super) async fn list(core: &Core, request: pb::ListNamedRequest) -> Result<(pb::ListNamedResponse, Freshness), ApiError> {
+    named::list(core, NamedKind::Certificate, request).await
+}
+
+/// Sets the authority, or the fallback. The account stays while it is the same one's.
+pub(super) async fn set_issuer(core: &Core, key: Key, by: &By, request: pb::SetIssuerRequest) -> Result<pb::SetIssuerResponse, ApiError> {
+    let mut issuer = Issuer::try_from(needed("issuer", request.issuer)?)?;
+    issuer.binding = issuer.binding.map(|(id, _)| (id, request.binding_key.into()));
+    issuer.directory.parse::<http::Uri>().map_err(|error| FieldError::new("directory", error.to_string()))?;
+    named::sound(validate::content(issuer.name(), &Content::Issuer(issuer.clone().into())))?;
+    let warnings = acme::reach(&issuer).await.err().map(|why| format!("the leader does not reach it now: {why}")).into_iter().collect();
+    let view = core.read_current().await?;
+    let same = certificates::issuers(&view).into_iter().find(|old| (&old.directory, &old.email) == (&issuer.directory, &issuer.email));
+    issuer.account = same.and_then(|old| old.account);
+    let known = view.named_by_name(NamedKind::Issuer, issuer.name()).map(|known| &**known);
+    core.keep(key, known, issuer.name(), by.author(String::new())?, Content::Issuer(issuer.into())).await?;
+    Ok(pb::SetIssuerResponse { warnings })
+}
+
+pub(super) async fn remove_issuer(core: &Core, key: Key, request: pb::RemoveNamedRequest) -> Result<pb::RemoveNamedResponse, ApiError> {
+    named::remove(core, key, NamedKind::Issuer, request).await
+}
+
+/// With the usual one, where that is asked.
+pub(super) async fn issuers(core: &Core, _: pb::ListIssuersRequest) -> Result<(pb::ListIssuersResponse, Freshness), ApiError> {
+    let (view, freshness) = core.read().await;
+    Ok((pb::ListIssuersResponse { issuers: certificates::issuers(&view).iter().map(Into::into).collect() }, freshness))
+}

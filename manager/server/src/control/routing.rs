@@ -1,0 +1,42 @@
+//! What holds for all routes: read as a whole, and written as a whole by who has seen the newest.
+
+use cluster_api::{ApiError, pb};
+use cluster_decide::{routes, validate};
+use cluster_state::View;
+use cluster_types::{Content, Named, NamedKind, Routing};
+
+use super::by::By;
+use super::{named, needed};
+use crate::core::{Core, Freshness};
+use crate::request::Key;
+
+pub(super) async fn get(core: &Core, _: pb::GetRoutingRequest) -> Result<(pb::GetRoutingResponse, Freshness), ApiError> {
+    let (view, freshness) = core.read().await;
+    Ok((pb::GetRoutingResponse { routing: Some(routes::routing(&view).into()), version: version(&view) }, freshness))
+}
+
+pub(super) async fn set(core: &Core, key: Key, by: &By, request: pb::SetRoutingRequest) -> Result<pb::SetRoutingResponse, ApiError> {
+    let routing = Routing::try_from(needed("routing", request.routing)?)?;
+    let view = core.read_current().await?;
+    if version(&view) != request.expect && view.request(key.request()).is_none() {
+        return Err(ApiError::conflict("somebody else has changed the settings of routes meanwhile").hint("type it again"));
+    }
+    let goes = |name: &&str| routes::routing(&view).chains.contains_key(*name) && !routing.chains.contains_key(*name);
+    if let Some((service, name)) = routes::all(&view).find_map(|(service, route)| Some((service, route.chain.uses().find(goes)?))) {
+        return Err(
+            ApiError::precondition(format!("a route of service {} uses `{name}`", service.spec.name)).hint("take it out there first")
+        );
+    }
+    let content = Content::Routing(routing);
+    named::sound(validate::content(Routing::NAME, &content))?;
+    core.keep(key, known(&view), Routing::NAME, by.author(String::new())?, content).await?;
+    Ok(pb::SetRoutingResponse {})
+}
+
+fn known(view: &View) -> Option<&Named> {
+    view.named_by_name(NamedKind::Routing, Routing::NAME).map(|known| &**known)
+}
+
+fn version(view: &View) -> u64 {
+    known(view).map_or(0, |known| known.meta.version.0)
+}

@@ -1,0 +1,80 @@
+//! Gathers what the routers count while canaries wait for their verdict, and proposes what `decide::canary` makes of it. The figures are in this
+//! leader's memory alone: the next one watches anew.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cluster_api::pb;
+use cluster_decide::canary::{self, Sides};
+use cluster_raft::Feed;
+use cluster_types::route::Answers;
+use cluster_types::{Event, Service, ServiceId, Version};
+use futures::StreamExt as _;
+
+use crate::core::Core;
+use crate::request::Key;
+use crate::usage;
+
+/// Between two readings.
+const PERIOD: Duration = Duration::from_secs(2);
+
+/// The watch over the canaries of one update.
+struct Trial {
+    begun: Instant,
+    sides: Sides,
+    /// What each node said last, by route and revision.
+    read: BTreeMap<String, BTreeMap<(String, u64), Answers>>,
+}
+
+/// Judges until it is dropped.
+pub(super) async fn run(core: &Arc<Core>) {
+    let mut trials: BTreeMap<(ServiceId, Version), Trial> = BTreeMap::new();
+    loop {
+        let (view, mut feed) = core.raft.subscribe();
+        let waiting: Vec<Arc<Service>> = view.services().filter(|service| service.awaits_verdict()).cloned().collect();
+        trials.retain(|key, _| waiting.iter().any(|service| (service.id, service.spec_version) == *key));
+        drop(view);
+        if waiting.is_empty() {
+            let waits = |event: &Event| event.object.service().is_some_and(Service::awaits_verdict);
+            while matches!(feed.next().await, Some(Feed::Applied(applied)) if !applied.events.iter().any(waits)) {}
+        }
+        for service in waiting {
+            let begin = || Trial { begun: Instant::now(), sides: Sides::default(), read: BTreeMap::new() };
+            trials.entry((service.id, service.spec_version)).or_insert_with(begin).hear(core, &service).await;
+        }
+        tokio::time::sleep(PERIOD).await;
+    }
+}
+
+impl Trial {
+    async fn hear(&mut self, core: &Arc<Core>, service: &Service) {
+        let view = core.raft.view();
+        let Ok(mut answers) = usage::ask(core, usage::of_routers(&view, vec![service.spec.name.clone()])) else { return };
+        while let Some(Ok(answer)) = answers.next().await {
+            if answer.silent.is_empty() {
+                self.add(answer, canary::first_revision(&view, service));
+            }
+        }
+        let changes = canary::judge(service, &self.sides, self.begun.elapsed());
+        if !changes.is_empty()
+            && let Err(error) = core.propose(Key::random(), changes).await
+        {
+            tracing::info!(service = service.spec.name, %error, "a verdict on canaries is not in the log");
+        }
+    }
+
+    /// A node's first reading is where its count begins.
+    fn add(&mut self, answer: pb::UsageResponse, first_new: u64) {
+        let of_replicas = answer.routes.iter().filter(|traffic| traffic.revision > 0);
+        let now: BTreeMap<_, Answers> = of_replicas.map(|traffic| ((traffic.route.clone(), traffic.revision), traffic.into())).collect();
+        if let Some(before) = self.read.get(&answer.node) {
+            for (key, answers) in &now {
+                let side = if key.1 >= first_new { &mut self.sides.new } else { &mut self.sides.old };
+                *side = side.and(&answers.since(&before.get(key).copied().unwrap_or_default()));
+            }
+        }
+        // A router that did not answer has not begun anew.
+        self.read.entry(answer.node).or_default().extend(now);
+    }
+}

@@ -1,0 +1,196 @@
+//! What a router keeps of one service's requests: counts by route and revision, and the last ones themselves. All is in memory; a line is made of a
+//! request only when somebody reads.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use cluster_types::limits::REVISIONS;
+use cluster_types::route::RouteTraffic;
+use parking_lot::Mutex;
+use serde_json::json;
+
+use crate::head::{Head, REQUEST_ID};
+use crate::line::{Logged, Page, Wanted};
+use crate::replica::Replica;
+use crate::table::{Entry, Way};
+
+/// Requests that are kept: of all services together, and of one at least and at most.
+const KEPT: [usize; 3] = [100_000, 20, 5_000];
+/// Bytes that are kept of each text that a client has chosen.
+const TEXT: usize = 256;
+/// One request of five may be sent again, and so many at once: more would bring down what is still up.
+const REPEAT_COST: u32 = 5;
+const REPEATS: u32 = 1_000;
+/// nginx's status for a client that left before its answer.
+const LEFT: u16 = 499;
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Book(Mutex<Pages>);
+
+#[derive(Default)]
+struct Pages {
+    counts: BTreeMap<(u64, Arc<str>), RouteTraffic>,
+    last: VecDeque<Record>,
+    room: usize,
+    /// How many were ever written.
+    written: u64,
+    held: usize,
+    /// Of repeats; each request pays one back.
+    debt: u32,
+}
+
+#[derive(Clone)]
+struct Record {
+    route: Arc<str>,
+    client: IpAddr,
+    /// Method, host, path and id, with spaces between. The query is left out: it often holds secrets.
+    words: String,
+    tries: Tries,
+    status: u16,
+    bytes: usize,
+    began_after: Duration,
+    took: Duration,
+    ended: SystemTime,
+}
+
+/// What it took to pass a request on.
+#[derive(Clone, Default)]
+pub(crate) struct Tries {
+    count: u32,
+    pub(crate) last: Option<Arc<Replica>>,
+    pub(crate) was_held: bool,
+}
+
+/// A request under way. It is written down when this is dropped.
+pub(crate) struct Note(Box<(Arc<Book>, Instant, Record)>);
+
+/// A request that waits for a replica.
+pub(crate) struct Held(Arc<Book>);
+
+impl Book {
+    /// There are so many services.
+    pub(crate) fn share(&self, services: usize) {
+        let [all, least, most] = KEPT;
+        self.0.lock().room = (all / services).clamp(least, most);
+    }
+
+    /// Forgets the counts of routes that are gone, and of revisions that are long past.
+    pub(crate) fn keep_only(&self, ways: &[Arc<Way>], newest: u64) {
+        let names: BTreeSet<&str> = ways.iter().map(|way| &*way.name).collect();
+        self.0
+            .lock()
+            .counts
+            .retain(|(revision, route), _| names.contains(&**route) && (*revision == 0 || revision + REVISIONS as u64 > newest));
+    }
+
+    pub(crate) fn counts(&self) -> Vec<RouteTraffic> {
+        let pages = self.0.lock();
+        pages
+            .counts
+            .iter()
+            .map(|((revision, route), it)| RouteTraffic { route: route.to_string(), revision: *revision, ..it.clone() })
+            .collect()
+    }
+
+    pub(crate) fn hold(self: &Arc<Self>, most: usize) -> Option<Held> {
+        let mut pages = self.0.lock();
+        (pages.held < most).then(|| pages.held += 1).map(|()| Held(Arc::clone(self)))
+    }
+
+    pub(crate) fn may_repeat(&self) -> bool {
+        let mut pages = self.0.lock();
+        (pages.debt < REPEATS * REPEAT_COST).then(|| pages.debt += REPEAT_COST).is_some()
+    }
+
+    /// A reader who is too slow is told how many he has missed.
+    pub(crate) fn page(&self, wanted: &Wanted, from: Option<u64>) -> Page {
+        let pages = self.0.lock();
+        let (next, due) = (pages.written, from.map(|from| pages.written.saturating_sub(from)));
+        let count = due.or(wanted.tail).and_then(|count| count.try_into().ok()).unwrap_or(usize::MAX).min(pages.last.len());
+        let records: Vec<Record> = pages.last.range(pages.last.len() - count..).cloned().collect();
+        drop(pages);
+        let mut lines: Vec<Logged> = records.iter().map(Record::line).filter(|line| Some(line.at_ns) >= wanted.since_ns).collect();
+        if let Some((due, first)) = due.filter(|due| *due > count as u64).zip(lines.first()) {
+            lines.insert(0, Logged { at_ns: first.at_ns, text: json!({ "missed": due - count as u64 }).to_string() });
+        }
+        Page { lines, next }
+    }
+}
+
+impl Tries {
+    pub(crate) fn note(&mut self, replica: &Arc<Replica>) {
+        (self.count, self.last) = (self.count + 1, Some(Arc::clone(replica)));
+    }
+
+    fn revision(&self) -> u64 {
+        self.last.as_ref().map_or(0, |replica| replica.revision())
+    }
+}
+
+impl Note {
+    pub(crate) fn begin(entry: &Entry, head: &Head) -> Self {
+        let id = head.parts.headers.get(&REQUEST_ID).and_then(|id| id.to_str().ok()).unwrap_or_default();
+        let words =
+            [head.parts.method.as_str(), &head.host, head.parts.uri.path(), id].map(|it| &it[..it.floor_char_boundary(TEXT)]).join(" ");
+        let (route, (tries, bytes, began_after, took)) = (Arc::clone(&entry.way.name), Default::default());
+        let record =
+            Record { route, client: head.client, words, tries, status: 0, bytes, began_after, took, ended: SystemTime::UNIX_EPOCH };
+        Self(Box::new((Arc::clone(&entry.service.book), Instant::now(), record)))
+    }
+
+    pub(crate) fn tries(&mut self) -> &mut Tries {
+        &mut self.0.2.tries
+    }
+
+    /// It counts when its answer begins, for a stream may last for days.
+    pub(crate) fn answered(&mut self, status: u16) {
+        let (book, begun, record) = &mut *self.0;
+        (record.status, record.began_after) = (status, begun.elapsed());
+        let mut pages = book.0.lock();
+        pages.debt = pages.debt.saturating_sub(1);
+        let counts = pages.counts.entry((record.tries.revision(), Arc::clone(&record.route))).or_default();
+        counts.answers.note(status, record.began_after.as_micros().try_into().unwrap_or(u64::MAX));
+        counts.retries += u64::from(record.tries.count.saturating_sub(1));
+        counts.held += u64::from(record.tries.was_held);
+    }
+
+    pub(crate) fn sent(&mut self, bytes: usize) {
+        self.0.2.bytes += bytes;
+    }
+}
+
+impl Drop for Note {
+    fn drop(&mut self) {
+        if self.0.2.status == 0 {
+            self.answered(LEFT);
+        }
+        let (book, begun, record) = &mut *self.0;
+        let (words, mut pages) = (std::mem::take(&mut record.words), book.0.lock());
+        let over = (pages.last.len() + 1).saturating_sub(pages.room.max(1));
+        pages.last.drain(..over);
+        pages.last.push_back(Record { words, took: begun.elapsed(), ended: SystemTime::now(), ..record.clone() });
+        pages.written += 1;
+    }
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        self.0.0.lock().held -= 1;
+    }
+}
+
+impl Record {
+    fn line(&self) -> Logged {
+        let (mut words, ms) = (self.words.splitn(4, ' '), |time: Duration| time.as_micros() as f64 / 1e3);
+        let text = json!({
+            "client": self.client, "method": words.next(), "host": words.next(), "path": words.next(), "id": words.next(), "route": self.route,
+            "status": self.status, "bytes": self.bytes, "first_byte_ms": ms(self.began_after), "ms": ms(self.took), "tries": self.tries.count,
+            "replica": self.tries.last.as_ref().map(|replica| &replica.view.hostname), "revision": self.tries.revision(),
+        });
+        let at_ns = self.ended.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_nanos().try_into().unwrap_or(u64::MAX);
+        Logged { at_ns, text: text.to_string() }
+    }
+}

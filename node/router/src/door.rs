@@ -1,0 +1,157 @@
+//! Connections of clients, from their accept to their end.
+//!
+//! A retired router closes none under its client: that could be the moment of the next request. HTTP/1 is told with its next answer, HTTP/2 at once.
+
+mod balancer;
+mod crowd;
+mod patience;
+
+use std::convert::Infallible;
+use std::io;
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_types::Scheme;
+use futures::FutureExt as _;
+use http::{HeaderValue, Request, Response, StatusCode, header};
+use hyper::body::Incoming;
+use hyper::server::conn::{http1, http2};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
+
+pub(crate) use self::crowd::Crowd;
+use self::crowd::Place;
+pub(crate) use self::patience::Busy;
+use self::patience::{Noticed, Patience};
+use crate::answer::Answer;
+use crate::head::value;
+use crate::pool::WINDOW;
+use crate::refusal::Refusal;
+use crate::router::Router;
+use crate::{tls, visit};
+
+/// After an accept has failed, as when no file can be opened.
+pub(crate) const PAUSE: Duration = Duration::from_millis(20);
+/// Bytes of a request's head.
+const HEAD: usize = 64 << 10;
+/// Of HTTP/2: requests at the same time, bytes of a head, and bytes on their way for all bodies.
+const STREAMS: u32 = 100;
+const LISTED: u32 = 32 << 10;
+const SHARED_WINDOW: u32 = 4 << 20;
+/// What a client still sends is read for so long: a close upon unread bytes would take its answer away.
+const LINGER: Duration = Duration::from_secs(2);
+
+/// Who is at the other end of a connection.
+pub(crate) struct Peer {
+    pub(crate) address: IpAddr,
+    pub(crate) text: HeaderValue,
+    pub(crate) scheme: Scheme,
+}
+
+/// What the requests of one connection share.
+struct Guest {
+    router: Arc<Router>,
+    peer: Peer,
+    patience: Arc<Patience>,
+}
+
+/// With or without TLS.
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+/// Accepts until the router is retired.
+pub(crate) async fn accept(router: Arc<Router>, listener: Arc<TcpListener>, scheme: Scheme) {
+    while let Some(accepted) = router.retired.run_until_cancelled(listener.accept()).await {
+        match accepted {
+            Ok((stream, from)) => drop(tokio::spawn(serve(Arc::clone(&router), stream, from.ip().to_canonical(), scheme))),
+            Err(_) => tokio::time::sleep(PAUSE).await,
+        }
+    }
+}
+
+async fn serve(router: Arc<Router>, stream: TcpStream, mut address: IpAddr, scheme: Scheme) {
+    let greeted = Box::pin(timeout(router.limits.head, greet(&router, stream, &mut address, scheme))).await;
+    let Ok(Ok((stream, is_h2, place))) = greeted else { return };
+    let (patience, peer) = (Patience::new(is_h2), Peer { address, text: value(&address.to_string()), scheme });
+    let stream = TokioIo::new(Noticed { stream, patience: Arc::clone(&patience), _place: place });
+    let guest = Arc::new(Guest { router, peer, patience });
+    if is_h2 { Box::pin(guest.speak_two(stream)).await } else { guest.speak_one(stream).await }
+}
+
+/// All that comes before HTTP. Says whether that is HTTP/2.
+async fn greet(router: &Router, mut stream: TcpStream, address: &mut IpAddr, scheme: Scheme) -> io::Result<(Box<dyn Stream>, bool, Place)> {
+    let (is_balancer, has_preface) = {
+        let routing = &router.table.load().all.routing;
+        (routing.trusts(*address), routing.proxy_protocol)
+    };
+    let mut place = router.crowd.enter(Some(*address).filter(|_| !is_balancer), &router.limits)?;
+    if is_balancer
+        && has_preface
+        && let Some(client) = balancer::client(&mut stream).await?
+    {
+        (*address, place) = (client, router.crowd.enter(Some(client), &router.limits)?);
+    }
+    if scheme == Scheme::Http {
+        let mut first = [0; 3];
+        stream.peek(&mut first).await?;
+        return Ok((Box::new(stream), first == *b"PRI", place));
+    }
+    let stream = Box::pin(tls::accept(router, stream)).await?.ok_or(io::ErrorKind::ConnectionAborted)?;
+    let is_h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+    Ok((Box::new(stream), is_h2, place))
+}
+
+impl Guest {
+    async fn speak_one(self: Arc<Self>, stream: TokioIo<Noticed>) {
+        let mut builder = http1::Builder::new();
+        builder.max_header_size(HEAD).max_buf_size(WINDOW as usize).header_read_timeout(None);
+        let mut connection = builder.serve_connection(stream, service_fn(|request| Arc::clone(&self).answer(request))).with_upgrades();
+        tokio::select! {
+            biased;
+            _ = &mut connection => {}
+            () = self.patience.over(&self.router.limits) => return,
+        }
+        if let Some(mut noticed) = connection.into_parts().map(|parts| parts.io.into_inner()) {
+            let _ = timeout(LINGER, noticed.linger()).await;
+        }
+    }
+
+    async fn speak_two(self: Arc<Self>, stream: TokioIo<Noticed>) {
+        let mut builder = http2::Builder::new(TokioExecutor::new());
+        builder.max_concurrent_streams(STREAMS).max_header_list_size(LISTED).initial_connection_window_size(SHARED_WINDOW);
+        let mut connection = builder.serve_connection(stream, service_fn(|request| Arc::clone(&self).answer(request)));
+        let limits = &self.router.limits;
+        let last = tokio::select! {
+            biased;
+            _ = &mut connection => return,
+            () = self.router.retired.cancelled() => self.patience.over(limits).boxed(),
+            () = self.patience.over(limits) => tokio::time::sleep(limits.head).boxed(),
+        };
+        Pin::new(&mut connection).graceful_shutdown();
+        futures::future::select(connection, last).await;
+    }
+
+    fn answer(self: Arc<Self>, request: Request<Incoming>) -> impl Future<Output = Result<Response<Answer>, Infallible>> {
+        let busy = self.patience.begin();
+        async move {
+            let mut response = if busy.had_length && request.headers().contains_key(header::TRANSFER_ENCODING) {
+                Refusal::unclear("the length of its body can be read in two ways").response()
+            } else {
+                visit::answer(&self.router, &self.peer, request).await
+            };
+            if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+                self.patience.look_away();
+            } else if self.router.retired.is_cancelled() {
+                response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            }
+            response.body_mut().busy = Some(busy);
+            Ok(response)
+        }
+    }
+}

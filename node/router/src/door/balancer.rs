@@ -1,0 +1,47 @@
+//! The PROXY protocol, versions 1 and 2: a balancer says who its client is before that one's first byte. Not one byte more is read.
+
+use std::io;
+use std::net::IpAddr;
+
+use tokio::io::AsyncReadExt as _;
+use tokio::net::TcpStream;
+
+const SECOND: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";
+/// Bytes of the first version's line.
+const LINE: usize = 107;
+
+/// None when the balancer calls for itself, as to see whether this host is well.
+pub(super) async fn client(stream: &mut TcpStream) -> io::Result<Option<IpAddr>> {
+    let mut front = [0; SECOND.len()];
+    stream.read_exact(&mut front).await?;
+    let client = if front == SECOND { second(stream).await? } else { first(stream, front.into()).await? };
+    Ok(client.map(|client| client.to_canonical()))
+}
+
+async fn first(stream: &mut TcpStream, mut line: Vec<u8>) -> io::Result<Option<IpAddr>> {
+    while line.starts_with(b"PROXY ") && !line.ends_with(b"\n") && line.len() < LINE {
+        let mut ahead = [0; LINE];
+        let seen = stream.peek(&mut ahead).await?;
+        let end = ahead.iter().position(|byte| *byte == b'\n').map_or(seen.max(1), |end| end + 1);
+        let own = &mut ahead[..end];
+        stream.read_exact(own).await?;
+        line.extend_from_slice(own);
+    }
+    match String::from_utf8_lossy(&line).strip_suffix("\r\n").unwrap_or_default().split(' ').collect::<Vec<_>>()[..] {
+        ["PROXY", "UNKNOWN", ..] => Ok(None),
+        ["PROXY", "TCP4" | "TCP6", client, _, _, _] => client.parse().map(Some).map_err(io::Error::other),
+        _ => Err(io::ErrorKind::InvalidData.into()),
+    }
+}
+
+async fn second(stream: &mut TcpStream) -> io::Result<Option<IpAddr>> {
+    let [command, family, high, low] = stream.read_u32().await?.to_be_bytes();
+    let mut rest = vec![0; u16::from_be_bytes([high, low]).into()];
+    stream.read_exact(&mut rest).await?;
+    match (command, family, rest.first_chunk::<4>(), rest.first_chunk::<16>()) {
+        (0x20, ..) | (0x21, 0, ..) => Ok(None),
+        (0x21, 0x11, Some(client), _) => Ok(Some((*client).into())),
+        (0x21, 0x21, _, Some(client)) => Ok(Some((*client).into())),
+        _ => Err(io::ErrorKind::InvalidData.into()),
+    }
+}

@@ -1,0 +1,68 @@
+//! A connection to a replica that can be cut from elsewhere, whoever reads it at the time: a request, a stream of HTTP/2 or a tunnel.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+
+/// All connections to one replica; none once they are cut.
+pub(crate) struct Cords(Mutex<Option<BTreeMap<usize, Arc<Mutex<TcpStream>>>>>);
+
+/// See the module.
+pub(super) struct Cord(Arc<Mutex<TcpStream>>, Arc<Cords>);
+
+impl Default for Cords {
+    fn default() -> Self {
+        Self(Mutex::new(Some(BTreeMap::new())))
+    }
+}
+
+impl Cords {
+    pub(super) fn tie(self: &Arc<Self>, stream: TcpStream) -> io::Result<Cord> {
+        let stream = Arc::new(Mutex::new(stream));
+        self.0.lock().as_mut().ok_or(io::ErrorKind::HostUnreachable)?.insert(Arc::as_ptr(&stream).addr(), Arc::clone(&stream));
+        Ok(Cord(stream, Arc::clone(self)))
+    }
+
+    /// Their readers get an error, and no end that could pass for that of an answer.
+    pub(crate) fn cut(&self) {
+        for stream in self.0.lock().take().unwrap_or_default().values() {
+            let _ = rustix::net::connect_unspec(&*stream.lock());
+        }
+    }
+
+    pub(crate) fn are_cut(&self) -> bool {
+        self.0.lock().is_none()
+    }
+}
+
+impl Drop for Cord {
+    fn drop(&mut self) {
+        self.1.0.lock().as_mut().map(|all| all.remove(&Arc::as_ptr(&self.0).addr()));
+    }
+}
+
+impl AsyncRead for Cord {
+    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.0.lock()).poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for Cord {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut *self.0.lock()).poll_write(context, bytes)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.0.lock()).poll_shutdown(context)
+    }
+}

@@ -1,0 +1,106 @@
+//! A router's process: gives up its privileges, does what its daemon calls for, and ends when it is retired and its last client is gone.
+//! With SIGHUP it asks the daemon for a successor.
+
+mod confine;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::os::fd::AsFd as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_types::Scheme;
+use parking_lot::Mutex;
+use tokio::io::AsyncReadExt as _;
+use tokio::net::{TcpListener, UnixListener, UnixStream};
+use tokio::runtime::Builder;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
+
+use crate::door;
+use crate::limits::Limits;
+use crate::line::{Call, Hello, receive, send};
+use crate::router::Router;
+
+/// The first argument with which the program becomes a router. It is no command for people.
+pub const WORD: &str = "serve-routes";
+/// How long a retired router serves the clients that it has.
+const EVENING: Duration = Duration::from_secs(24 * 3_600);
+
+struct Process {
+    router: Arc<Router>,
+    build: String,
+    ports: Mutex<BTreeMap<Scheme, Arc<TcpListener>>>,
+    wants_successor: Notify,
+}
+
+/// Is the router until its end. The process must have one thread.
+///
+/// # Errors
+/// When it was not started by a daemon.
+pub fn main() -> io::Result<()> {
+    let socket = std::os::unix::net::UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
+    socket.local_addr().and_then(|_| socket.set_nonblocking(true))?;
+    // A client's connection may need one to a replica, and some of those are kept.
+    let connections = Limits::default().connections.min(confine::most_files() / 5 * 2);
+    let limits = Limits { connections, per_address: Limits::default().per_address.min(connections / 4 * 3), ..Limits::default() };
+    // Both read files of the host.
+    let (router, threads) = (Router::new(limits).map_err(io::Error::other)?, std::thread::available_parallelism()?.get());
+    confine::confine()?;
+    let process =
+        Process { router, build: std::env::args().nth(2).unwrap_or_default(), ports: Mutex::default(), wants_successor: Notify::new() };
+    let mut runtime = if threads == 1 { Builder::new_current_thread() } else { Builder::new_multi_thread() };
+    runtime.worker_threads(threads).enable_all().build()?.block_on(Arc::new(process).run(socket))
+}
+
+impl Process {
+    async fn run(self: Arc<Self>, socket: std::os::unix::net::UnixListener) -> io::Result<()> {
+        let (socket, mut hangups) = (UnixListener::from_std(socket)?, signal(SignalKind::hangup())?);
+        let mut end = std::pin::pin!(async {
+            self.router.retired.run_until_cancelled(self.router.sweep()).await;
+            tokio::time::timeout(EVENING, self.router.deserted()).await
+        });
+        loop {
+            tokio::select! {
+                _ = &mut end => return Ok(()),
+                _ = hangups.recv() => self.wants_successor.notify_one(),
+                called = socket.accept() => match called {
+                    Ok((line, _)) => drop(tokio::spawn(Arc::clone(&self).obey(line))),
+                    Err(_) => tokio::time::sleep(door::PAUSE).await,
+                },
+            }
+        }
+    }
+
+    /// What takes long with thousands of routes is done beside the threads that have clients.
+    async fn obey(self: Arc<Self>, mut line: UnixStream) -> io::Result<()> {
+        let ((call, sockets), router) = (receive(&mut line).await?, Arc::clone(&self.router));
+        let line = &mut line;
+        match call {
+            Call::Hello => {
+                let (ports, listeners): (Vec<_>, Vec<_>) = self.ports.lock().clone().into_iter().unzip();
+                let sockets: Vec<_> = listeners.iter().map(|listener| listener.as_fd()).collect();
+                return send(line, &Hello { build: self.build.clone(), ports }, &sockets).await;
+            }
+            Call::View(news) => return send(line, &spawn_blocking(move || router.apply(&news)).await?, &[]).await,
+            Call::Traffic(services) => return send(line, &spawn_blocking(move || router.traffic(&services)).await?, &[]).await,
+            Call::Requests(wanted, from) => return send(line, &spawn_blocking(move || router.requests(&wanted, from)).await?, &[]).await,
+            Call::Certificates(news) => spawn_blocking(move || router.certificates.apply(&news)).await?,
+            Call::Listen(scheme) => {
+                let listener = Arc::new(TcpListener::from_std(sockets.into_iter().next().ok_or(io::ErrorKind::InvalidInput)?.into())?);
+                self.ports.lock().insert(scheme, Arc::clone(&listener));
+                tokio::spawn(door::accept(router, listener, scheme));
+            }
+            Call::Retire => {
+                self.ports.lock().clear();
+                router.retired.cancel();
+            }
+            Call::Watch => tokio::select! {
+                () = self.wants_successor.notified() => {}
+                gone = line.read_u8() => return gone.map(drop),
+            },
+        }
+        send(line, &(), &[]).await
+    }
+}

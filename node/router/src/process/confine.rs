@@ -1,0 +1,71 @@
+//! What is left to a router, should a request ever take it over: a user that owns nothing, an empty root, and the system calls of a server. It can
+//! open no file, start no program and reach no unix socket. The host's rules let it call nobody but containers.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use cluster_types::route::ROUTER_USER;
+use nix::sys::prctl;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::unistd::{Gid, Uid, chroot, setgroups, setresgid, setresuid, setsid};
+use seccompiler::{BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule};
+
+const FILES: u64 = 1 << 20;
+
+#[rustfmt::skip]
+const ALLOWED: &[libc::c_long] = {
+    use libc::*;
+    &[
+        SYS_read, SYS_readv, SYS_write, SYS_writev, SYS_recvfrom, SYS_recvmsg, SYS_sendto, SYS_sendmsg, SYS_close, SYS_fcntl,
+        SYS_accept4, SYS_connect, SYS_shutdown, SYS_getsockname, SYS_getpeername, SYS_getsockopt, SYS_setsockopt,
+        SYS_epoll_create1, SYS_epoll_ctl, SYS_epoll_pwait, SYS_eventfd2, #[cfg(target_arch = "x86_64")] SYS_epoll_wait,
+        SYS_brk, SYS_mmap, SYS_munmap, SYS_mremap, SYS_mprotect, SYS_madvise,
+        SYS_futex, SYS_set_robust_list, SYS_rseq, SYS_sched_yield, SYS_sched_getaffinity, SYS_getpid, SYS_gettid, SYS_exit, SYS_exit_group,
+        SYS_rt_sigaction, SYS_rt_sigprocmask, SYS_rt_sigreturn, SYS_sigaltstack, SYS_tgkill, SYS_restart_syscall,
+        SYS_clock_gettime, SYS_gettimeofday, SYS_clock_nanosleep, SYS_getrandom,
+    ]
+};
+/// Calls of which some bits of an argument must have a value.
+const NARROWED: [(libc::c_long, u8, i32, i32); 6] = [
+    (libc::SYS_socket, 0, -1, libc::AF_INET),
+    (libc::SYS_socket, 1, 0xf, libc::SOCK_STREAM),
+    (libc::SYS_socket, 2, -1, 0),
+    (libc::SYS_socketpair, 1, 0xf, libc::SOCK_STREAM),
+    (libc::SYS_clone, 0, libc::CLONE_THREAD, libc::CLONE_THREAD),
+    (libc::SYS_prctl, 0, -1, libc::PR_SET_NAME),
+];
+
+/// Takes as many open files as it can get, and says how many.
+pub(super) fn most_files() -> usize {
+    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap_or_default();
+    let most = [FILES, hard].into_iter().find(|most| setrlimit(Resource::RLIMIT_NOFILE, *most, *most).is_ok());
+    most.unwrap_or(soft).try_into().unwrap_or(usize::MAX)
+}
+
+pub(super) fn confine() -> io::Result<()> {
+    // Ctrl-C at the daemon's terminal is not meant for it.
+    setsid()?;
+    prctl::set_name(c"router")?;
+    chroot(".")?;
+    let (user, group) = (Uid::from_raw(ROUTER_USER), Gid::from_raw(ROUTER_USER));
+    setgroups(&[])?;
+    setresgid(group, group, group)?;
+    setresuid(user, user, user)?;
+    // Its memory has keys.
+    prctl::set_dumpable(false)?;
+    seccompiler::apply_filter(&filter().map_err(io::Error::other)?).map_err(io::Error::other)
+}
+
+/// All else seems not to exist, so the C library falls back from `clone3` to what can be looked into.
+fn filter() -> Result<BpfProgram, seccompiler::BackendError> {
+    let mut rules: BTreeMap<i64, Vec<SeccompRule>> = ALLOWED.iter().map(|call| (*call, Vec::new())).collect();
+    let condition = |(_, argument, mask, value): &(_, u8, i32, i32)| {
+        let [mask, value] = [mask, value].map(|bits| bits.cast_unsigned().into());
+        SeccompCondition::new(*argument, SeccompCmpArgLen::Dword, SeccompCmpOp::MaskedEq(mask), value)
+    };
+    for of_call in NARROWED.chunk_by(|one, next| one.0 == next.0) {
+        rules.insert(of_call[0].0, vec![SeccompRule::new(of_call.iter().map(condition).collect::<Result<_, _>>()?)?]);
+    }
+    let otherwise = SeccompAction::Errno(libc::ENOSYS.cast_unsigned());
+    SeccompFilter::new(rules, otherwise, SeccompAction::Allow, std::env::consts::ARCH.try_into()?)?.try_into()
+}

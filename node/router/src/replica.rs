@@ -1,0 +1,200 @@
+//! One container that answers requests: how many it has, how it has done lately, and how it leaves.
+
+use std::io::ErrorKind;
+use std::net::SocketAddrV4;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use aws_lc_rs::digest::{SHA256, digest};
+use cluster_types::route::AppProtocol;
+use cluster_types::{EndpointView, NodeId, ServiceId};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{sleep, sleep_until};
+
+use crate::balance::{Load, faded, learn};
+use crate::pool::{self, Cords, Pool};
+
+/// It is left alone after so many failures in a row: at first for so long, and at last.
+const FAILURES: u32 = 5;
+const OUT: Duration = Duration::from_secs(5);
+const LONGEST_OUT: Duration = Duration::from_secs(60);
+/// Between two looks whether one that has left is still there, and how many in a row may go unanswered.
+const LOOK: Duration = Duration::from_millis(500);
+const UNANSWERED: u32 = 2;
+
+/// See the module.
+pub(crate) struct Replica {
+    pub(crate) view: EndpointView,
+    /// What a cookie names it by: the same on every host, and without its address.
+    pub(crate) mark: String,
+    cords: Arc<Cords>,
+    revision: AtomicU64,
+    since: Instant,
+    open: AtomicUsize,
+    is_gone: AtomicBool,
+    /// When it left the view, and how long it may go on from there.
+    notice: watch::Sender<Option<(Instant, Duration)>>,
+    record: Mutex<Record>,
+    pools: Mutex<Vec<Arc<Pool>>>,
+}
+
+#[derive(Default)]
+struct Record {
+    /// Until its answers began, and when that was learned.
+    time: Option<(Duration, Instant)>,
+    failures: u32,
+    failing_since: Option<Instant>,
+    /// Until when it is left alone, and for how long that was.
+    out: Option<(Instant, Duration)>,
+}
+
+/// A request that a replica has not answered whole.
+pub(crate) struct Open(pub(crate) Arc<Replica>);
+
+impl Replica {
+    pub(crate) fn new(service: ServiceId, view: EndpointView) -> Self {
+        let sum = digest(&SHA256, format!("{service}{}", view.address).as_bytes());
+        let mark = sum.as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+        let (cords, open, is_gone, notice, record, pools) = Default::default();
+        let revision = view.replica.map_or(0, |replica| replica.revision).into();
+        Self { view, mark, cords, revision, since: Instant::now(), open, is_gone, notice, record, pools }
+    }
+
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn open(&self) -> usize {
+        self.open.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn is_gone(&self) -> bool {
+        self.is_gone.load(Ordering::SeqCst)
+    }
+
+    /// Counts a request as open. Nothing when it has just left: the managers may have been told already that nobody asks it.
+    pub(crate) fn begin(self: &Arc<Self>) -> Option<Open> {
+        self.open.fetch_add(1, Ordering::SeqCst);
+        Some(Open(Arc::clone(self))).filter(|_| !self.is_gone())
+    }
+
+    pub(crate) fn load(&self, here: Option<NodeId>, now: Instant) -> Load {
+        let (record, is_here) = (self.record.lock(), self.view.replica.map(|replica| replica.node) == here);
+        Load {
+            open: self.open(),
+            time: record.time(now),
+            age: now - self.since,
+            is_here,
+            is_out: record.out.is_some_and(|(until, _)| now < until),
+        }
+    }
+
+    /// A try at it took so long.
+    pub(crate) fn took(&self, took: Duration, now: Instant) {
+        let mut record = self.record.lock();
+        record.time = Some((learn(record.time(now), took), now));
+    }
+
+    pub(crate) fn answered(&self) {
+        let mut record = self.record.lock();
+        *record = Record { time: record.time, ..Record::default() };
+    }
+
+    /// Whether it should be left alone now.
+    pub(crate) fn failed(&self, now: Instant) -> bool {
+        let mut record = self.record.lock();
+        record.failing_since.get_or_insert(now);
+        record.failures = record.failures.saturating_add(1);
+        record.failures >= FAILURES && record.out.is_none_or(|(until, _)| until <= now)
+    }
+
+    pub(crate) fn eject(&self, now: Instant) {
+        let mut record = self.record.lock();
+        let time = record.out.map_or(OUT, |(_, before)| (2 * before).min(LONGEST_OUT));
+        record.out = Some((now + time, time));
+    }
+
+    /// For how long it has answered nothing.
+    pub(crate) fn failing(&self) -> Duration {
+        self.record.lock().failing_since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    pub(crate) fn pool(&self, port: u16, protocol: AppProtocol) -> Arc<Pool> {
+        let mut pools = self.pools.lock();
+        pools.iter().find(|pool| (pool.address.port(), pool.protocol) == (port, protocol)).cloned().unwrap_or_else(|| {
+            let pool = Arc::new(Pool::new(SocketAddrV4::new(self.view.address, port), protocol, Arc::clone(&self.cords)));
+            pools.push(Arc::clone(&pool));
+            pool
+        })
+    }
+
+    /// Closes connections that are unused for so long.
+    pub(crate) fn sweep(&self, unused: Duration) {
+        self.pools.lock().iter().for_each(|pool| pool.sweep(unused));
+    }
+
+    /// It gets nothing new, and may go on for so long.
+    pub(crate) fn dismiss(self: &Arc<Self>, limit: Duration) {
+        self.is_gone.store(true, Ordering::SeqCst);
+        self.notice.send_replace(Some((Instant::now(), limit)));
+        self.sweep(Duration::ZERO);
+        tokio::spawn(Arc::clone(self).look_after());
+    }
+
+    /// It is in the view, still or again. Whether it can go on.
+    pub(crate) fn recall(&self, view: &EndpointView) -> bool {
+        let mut goes_on = true;
+        self.notice.send_if_modified(|notice| {
+            goes_on = !self.cords.are_cut();
+            goes_on && notice.take().is_some()
+        });
+        self.is_gone.store(!goes_on, Ordering::SeqCst);
+        self.revision.store(view.replica.map_or(0, |replica| replica.revision), Ordering::Relaxed);
+        goes_on
+    }
+
+    /// A host that loses its power closes no connection. Its requests would wait until their time is over.
+    async fn look_after(self: Arc<Self>) {
+        let mut unanswered = 0;
+        while unanswered < UNANSWERED {
+            sleep(LOOK).await;
+            let address = self.pools.lock().first().map(|pool| pool.address);
+            let Some(address) = address.filter(|_| self.is_gone() && self.open() > 0) else { return };
+            let silences = [ErrorKind::TimedOut, ErrorKind::HostUnreachable, ErrorKind::NetworkUnreachable];
+            unanswered = if pool::dial(address).await.is_err_and(|error| silences.contains(&error.kind())) { unanswered + 1 } else { 0 };
+        }
+        // While the notice is borrowed, nobody calls it back.
+        self.notice.borrow().inspect(|_| self.cords.cut());
+    }
+
+    /// Waits until a stream that never ends by itself should end, and says how long that may take. The moments lie within the last tenth of the drain,
+    /// so that clients do not all come back at once.
+    pub(crate) fn closing_time(&self) -> impl Future<Output = Duration> + use<> {
+        let (mut notice, share) = (self.notice.subscribe(), rand::random_range(0.88..0.96));
+        async move {
+            loop {
+                let given = *notice.borrow_and_update();
+                let (since, limit) = given.unwrap_or((Instant::now(), Duration::ZERO));
+                tokio::select! {
+                    () = sleep_until((since + limit.mul_f64(share)).into()), if given.is_some() => return limit / 50,
+                    Ok(()) = notice.changed() => {}
+                    else => return Duration::ZERO,
+                }
+            }
+        }
+    }
+}
+
+impl Record {
+    fn time(&self, now: Instant) -> Duration {
+        self.time.map_or(Duration::ZERO, |(time, learned)| faded(time, now - learned))
+    }
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        self.0.open.fetch_sub(1, Ordering::SeqCst);
+    }
+}

@@ -1,0 +1,209 @@
+//! A router on real sockets, between clients and replicas that write their bytes by hand.
+
+mod clients;
+mod drain;
+mod framing;
+mod replicas;
+mod steps;
+
+use std::net::SocketAddr;
+
+use cluster_types::{
+    EndpointView, NetworkId, NodeId, RoutesView, Routing, RoutingView, Scheme, ServiceId, ServiceNetworkView, ServiceView,
+};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+
+use super::*;
+use crate::door;
+
+/// What takes so long hangs.
+const FOR_EVER: Duration = Duration::from_secs(60);
+const MOMENT: Duration = Duration::from_millis(100);
+
+/// A router with both its ports, and one port on which replicas listen at addresses of their own.
+struct Bed {
+    router: Arc<Router>,
+    plain: SocketAddr,
+    secure: SocketAddr,
+    _port: TcpListener,
+    port: u16,
+}
+
+/// One side of a connection.
+struct Wire(BufReader<TcpStream>);
+
+impl Bed {
+    async fn new() -> Self {
+        Self::with(Limits::default()).await
+    }
+
+    async fn with(limits: Limits) -> Self {
+        let (router, bind) = (Router::new(limits).unwrap(), async || TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let [plain, secure] = [(bind().await, Scheme::Http), (bind().await, Scheme::Https)].map(|(listener, scheme)| {
+            let address = listener.local_addr().unwrap();
+            tokio::spawn(door::accept(Arc::clone(&router), Arc::new(listener), scheme));
+            address
+        });
+        let held = bind().await;
+        Self { router, plain, secure, port: held.local_addr().unwrap().port(), _port: held }
+    }
+
+    /// The service `web` under `http://a`, with one replica that the test plays.
+    async fn played(&self, options: &str) -> TcpListener {
+        self.serve("web", &[&format!("http://a,{options}")], &[1]);
+        self.listen(1).await
+    }
+
+    async fn listen(&self, replica: u8) -> TcpListener {
+        TcpListener::bind((Ipv4Addr::new(127, 0, 1, replica), self.port)).await.unwrap()
+    }
+
+    /// A replica that answers with its number and what it got, with the status that `x-status` asks for. It tells each request.
+    async fn echo(&self, replica: u8) -> mpsc::UnboundedReceiver<String> {
+        let (listener, (tell, told)) = (self.listen(replica).await, mpsc::unbounded_channel());
+        tokio::spawn(async move {
+            loop {
+                let (mut wire, tell) = (Wire::accept(&listener).await, tell.clone());
+                tokio::spawn(async move {
+                    while let Some(request) = wire.message().await {
+                        let _ = tell.send(request.clone());
+                        let status = header(&request, &format!("x-status-{replica}")).unwrap_or("200");
+                        wire.answer(&format!("{status} X\nx-replica: {replica}"), &request).await;
+                    }
+                });
+            }
+        });
+        told
+    }
+
+    /// Each replica's revision is its number. Says who still answers.
+    fn serve(&self, name: &str, routes: &[&str], replicas: &[u8]) -> usize {
+        self.put(ViewItem::Service(self.service(name, routes, replicas)))
+    }
+
+    fn service(&self, name: &str, routes: &[&str], replicas: &[u8]) -> ServiceView {
+        let endpoint = |number: &u8| EndpointView {
+            address: Ipv4Addr::new(127, 0, 1, *number),
+            hostname: format!("{name}.{number}"),
+            replica: Some(cluster_types::Replica { node: NodeId::from_bits(1), revision: (*number).into() }),
+        };
+        let endpoints = replicas.iter().map(endpoint).collect();
+        let list = routes.iter().map(|route| format!("{route},port={}", self.port).parse().unwrap()).collect();
+        ServiceView {
+            id: ServiceId::from_bits(name.bytes().fold(0, |bits, byte| bits << 8 | u128::from(byte))),
+            name: name.to_owned(),
+            mode: Default::default(),
+            affinity: Default::default(),
+            networks: vec![ServiceNetworkView { network: NetworkId::from_bits(1), vip: None, aliases: Vec::new(), endpoints }],
+            ports: Vec::new(),
+            routes: Some(RoutesView { list, ..RoutesView::default() }),
+        }
+    }
+
+    fn set(&self, routing: Routing) {
+        self.put(ViewItem::Routing(RoutingView { routing, ..RoutingView::default() }));
+    }
+
+    fn put(&self, item: ViewItem) -> usize {
+        self.router.apply(&Delivery { put: vec![Arc::new(item)], ..Delivery::default() }).len()
+    }
+
+    async fn until_drained(&self) {
+        until(|| self.router.apply(&Delivery::default()).is_empty()).await;
+    }
+
+    /// A client that has said this.
+    async fn client(&self, text: &str) -> Wire {
+        let mut wire = Wire(BufReader::new(TcpStream::connect(self.plain).await.unwrap()));
+        wire.say(text).await;
+        wire
+    }
+
+    /// The answer to a GET of `HOST/PATH`, with further lines of its head.
+    async fn get(&self, place: &str, lines: &str) -> String {
+        let (host, path) = place.split_once('/').unwrap_or((place, ""));
+        self.client(&format!("GET /{path} HTTP/1.1\nHost: {host}\n{lines}\n")).await.hear().await
+    }
+}
+
+impl Wire {
+    async fn accept(listener: &TcpListener) -> Self {
+        Self(BufReader::new(timeout(FOR_EVER, listener.accept()).await.unwrap().unwrap().0))
+    }
+
+    /// Each line gets the end that HTTP wants.
+    async fn say(&mut self, text: &str) {
+        let _ = self.0.write_all(text.replace('\n', "\r\n").as_bytes()).await;
+    }
+
+    async fn answer(&mut self, head: &str, body: &str) {
+        self.say(&format!("HTTP/1.1 {head}\ncontent-length: {}\n\n{body}", body.len() + body.matches('\n').count())).await;
+    }
+
+    async fn line(&mut self) -> Option<String> {
+        let mut line = String::new();
+        timeout(FOR_EVER, self.0.read_line(&mut line)).await.unwrap().ok().filter(|read| *read > 0).map(|_| line.replace('\r', ""))
+    }
+
+    async fn head(&mut self) -> Option<String> {
+        let mut head = String::new();
+        while !head.ends_with("\n\n") {
+            head += &self.line().await?;
+        }
+        Some(head)
+    }
+
+    async fn bytes(&mut self, count: usize) -> Option<Vec<u8>> {
+        let mut bytes = vec![0; count];
+        timeout(FOR_EVER, self.0.read_exact(&mut bytes)).await.unwrap().ok().map(|_| bytes)
+    }
+
+    async fn chunk(&mut self) -> Option<Vec<u8>> {
+        let count = usize::from_str_radix(self.line().await?.trim(), 16).unwrap();
+        self.bytes(count + 2).await.map(|bytes| bytes[..count].into())
+    }
+
+    /// Head and body; none when the connection ends before.
+    async fn message(&mut self) -> Option<String> {
+        let head = self.head().await?;
+        let mut body = self.bytes(header(&head, "content-length").map_or(0, |length| length.parse().unwrap())).await?;
+        while header(&head, "transfer-encoding").is_some()
+            && let chunk @ [_, ..] = &self.chunk().await?[..]
+        {
+            body.extend(chunk);
+        }
+        Some(head + &String::from_utf8_lossy(&body).replace('\r', ""))
+    }
+
+    async fn hear(&mut self) -> String {
+        self.message().await.expect("a whole message")
+    }
+
+    async fn is_silent(&mut self) -> bool {
+        timeout(MOMENT, self.0.fill_buf()).await.is_err()
+    }
+}
+
+const GET: &str = "GET / HTTP/1.1\nHost: a\n\n";
+const POST: &str = "POST / HTTP/1.1\nHost: a\nContent-Length: 2\n\nok";
+
+fn status(answer: &str) -> u16 {
+    answer[9..12].parse().unwrap()
+}
+
+/// The first of that name: of an echo's own head, else of the request in its body.
+fn header<'a>(message: &'a str, name: &str) -> Option<&'a str> {
+    message.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+}
+
+async fn until(holds: impl Fn() -> bool) {
+    let wait = async {
+        while !holds() {
+            sleep(MOMENT / 10).await;
+        }
+    };
+    timeout(FOR_EVER, wait).await.unwrap();
+}

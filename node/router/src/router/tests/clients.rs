@@ -1,0 +1,114 @@
+//! Clients that are slow, many, half gone, or speak TLS and HTTP/2.
+
+use cluster_types::NamedId;
+use rustls::pki_types::ServerName;
+
+use super::*;
+use crate::line::Bundle;
+
+#[tokio::test]
+async fn who_drips_is_cut_off_and_who_rests_is_not() {
+    let bed = Bed::with(Limits { head: 5 * MOMENT, ..Limits::default() }).await;
+    bed.echo(1).await;
+    bed.serve("web", &["http://a"], &[1]);
+    let mut resting = bed.client(GET).await;
+    resting.hear().await;
+    for (begun, end) in [("GET / HTTP/1.1\nA: ", None), ("POST / HTTP/1.1\nHost: a\nContent-Length: 600\n\n", Some(408))] {
+        let mut client = bed.client(begun).await;
+        let drip = async {
+            while client.is_silent().await {
+                client.say("x").await;
+            }
+        };
+        timeout(FOR_EVER, drip).await.unwrap();
+        assert_eq!(client.message().await.as_deref().map(status), end);
+    }
+    assert_eq!(bed.client("").await.message().await, None);
+    resting.say(GET).await;
+    assert_eq!(status(&resting.hear().await), 200);
+}
+
+#[tokio::test]
+async fn one_address_has_so_many_connections_and_not_for_ever() {
+    let bed = Bed::with(Limits { per_address: 3, idle: 10 * MOMENT, ..Limits::default() }).await;
+    let mut clients = Vec::new();
+    for _ in 0..3 {
+        clients.push(bed.client(GET).await);
+    }
+    assert_eq!(bed.client(GET).await.message().await, None);
+    until(|| bed.router.crowd.is_empty()).await;
+    assert_eq!(status(&bed.get("a", "").await), 404);
+}
+
+#[tokio::test]
+async fn a_client_that_takes_nothing_holds_its_replica_back_and_is_given_up() {
+    let bed = Bed::with(Limits { stall: MOMENT, ..Limits::default() }).await;
+    let listener = bed.played("").await;
+    let _client = bed.client(GET).await;
+    let mut replica = Wire::accept(&listener).await;
+    replica.hear().await;
+    replica.say("HTTP/1.1 200 OK\n\n").await;
+    let sent = timeout(FOR_EVER, tokio::io::copy(&mut tokio::io::repeat(0).take(100 << 20), &mut replica.0)).await.unwrap();
+    assert!(sent.is_err(), "100 MB found room");
+}
+
+#[tokio::test]
+async fn a_client_that_has_ended_its_side_gets_its_answer() {
+    let bed = Bed::new().await;
+    let listener = bed.played("").await;
+    let mut client = bed.client(POST).await;
+    client.0.shutdown().await.unwrap();
+    let mut replica = Wire::accept(&listener).await;
+    assert!(replica.hear().await.ends_with("ok") && replica.is_silent().await);
+    replica.answer("200 OK", "late").await;
+    assert!(client.hear().await.ends_with("late") && client.message().await.is_none());
+}
+
+#[tokio::test]
+async fn a_body_is_asked_for_when_a_replica_is_there() {
+    let bed = Bed::new().await;
+    bed.serve("web", &["http://a"], &[]);
+    let mut client = bed.client("POST / HTTP/1.1\nHost: a\nExpect: 100-continue\nContent-Length: 3000000\n\n").await;
+    assert!(client.is_silent().await);
+    bed.echo(1).await;
+    bed.serve("web", &["http://a"], &[1]);
+    assert_eq!(status(&client.hear().await), 100);
+    client.say(&"x".repeat(3_000_000)).await;
+    assert!(client.hear().await.len() > 3_000_000);
+}
+
+#[tokio::test]
+async fn a_name_is_served_over_tls_when_it_has_a_certificate() {
+    let bed = Bed::new().await;
+    let listener = bed.listen(1).await;
+    bed.serve("web", &["https://a.b.x", "http://*"], &[1]);
+    let made = rcgen::generate_simple_self_signed(["*.b.x".to_owned()]).unwrap();
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(made.cert.der().clone()).unwrap();
+    let mut config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    config.alpn_protocols = vec!["h2".into()];
+    let tls = tokio_rustls::TlsConnector::from(Arc::new(config));
+    let connect = async || tls.connect(ServerName::try_from("a.b.x").unwrap(), TcpStream::connect(bed.secure).await.unwrap()).await;
+    assert!(connect().await.unwrap_err().to_string().contains("UnrecognisedName"));
+    assert_eq!(status(&bed.get("a.b.x", "").await), 503);
+    let bundle = Bundle { key: (NamedId::from_bits(1), 1), pem: made.cert.pem() + &made.signing_key.serialize_pem() };
+    bed.router.certificates.apply(&Delivery { put: vec![Arc::new(bundle)], ..Delivery::default() });
+    assert_eq!(header(&bed.get("a.b.x/c?d", "").await, "location"), Some("https://a.b.x/c?d"));
+
+    let (mut client, driver) = h2::client::handshake(connect().await.unwrap()).await.unwrap();
+    tokio::spawn(driver);
+    let request = http::Request::post("https://a.b.x/").header("cookie", "a=1").header("cookie", "b=2");
+    let (answer, mut upload) = client.send_request(request.body(()).unwrap(), false).unwrap();
+    let mut replica = Wire::accept(&listener).await;
+    let head = replica.head().await.unwrap();
+    assert_eq!(["host", "cookie", "x-forwarded-proto"].map(|name| header(&head, name).unwrap()), ["a.b.x", "a=1; b=2", "https"]);
+    // An early answer does not end the upload.
+    replica.answer("202 OK", "").await;
+    assert_eq!(answer.await.unwrap().status(), 202);
+    upload.send_data("rest".into(), true).unwrap();
+    assert_eq!(replica.chunk().await.unwrap(), b"rest");
+
+    let flood = http::Request::get("https://a.b.x/").header("a", "b".repeat(40_000));
+    let (answer, _) = client.send_request(flood.body(()).unwrap(), true).unwrap();
+    assert!(answer.await.ok().is_none_or(|answer| answer.status() == 431));
+}

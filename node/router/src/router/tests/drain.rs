@@ -1,0 +1,81 @@
+//! Ends that no client notices: of a replica, and of the router itself.
+
+use futures::{SinkExt as _, StreamExt as _};
+use tokio_tungstenite::tungstenite::Message;
+
+use super::*;
+
+#[tokio::test]
+async fn who_has_left_is_told_of_until_it_has_answered_all() {
+    let bed = Bed::new().await;
+    let listener = bed.played("").await;
+    let mut client = bed.client(POST).await;
+    let mut replica = Wire::accept(&listener).await;
+    replica.hear().await;
+    bed.echo(2).await;
+    assert_eq!([&[2][..], &[1, 2], &[2]].map(|replicas| bed.serve("web", &["http://a"], replicas)), [1, 0, 1]);
+    assert_eq!(header(&bed.get("a", "").await, "x-replica"), Some("2"));
+    replica.say("HTTP/1.1 200 OK\ncontent-length: 2\n\no").await;
+    client.head().await;
+    assert_eq!(bed.serve("web", &["http://a"], &[2]), 1);
+    replica.say("k").await;
+    assert_eq!(client.bytes(2).await.unwrap(), b"ok");
+    bed.until_drained().await;
+    assert_eq!(replica.message().await, None, "no connection keeps it from stopping");
+}
+
+#[tokio::test]
+async fn events_come_at_once_and_end_between_two() {
+    let bed = Bed::new().await;
+    let listener = bed.played("compress").await;
+    let mut client = bed.client("GET / HTTP/1.1\nHost: a\nAccept-Encoding: gzip\n\n").await;
+    let mut replica = Wire::accept(&listener).await;
+    replica.hear().await;
+    replica.say("HTTP/1.1 200 OK\ncontent-type: text/event-stream\n\ndata: 1\n").await;
+    client.head().await;
+    assert_eq!(client.chunk().await.unwrap(), b"data: 1\r\n");
+    bed.serve("web", &["http://a,drain=0"], &[2]);
+    assert!(client.is_silent().await);
+    replica.say("\n").await;
+    assert_eq!([client.chunk().await.unwrap(), client.chunk().await.unwrap()], [&b"\r\n"[..], b""]);
+    bed.until_drained().await;
+}
+
+#[tokio::test]
+async fn a_websocket_goes_on_as_long_as_it_may_and_is_told_to_come_again() {
+    let bed = Bed::new().await;
+    let listener = bed.played("").await;
+    let accept = async { tokio_tungstenite::accept_async(Wire::accept(&listener).await.0).await };
+    let ((mut client, _), mut replica) =
+        tokio::try_join!(tokio_tungstenite::client_async("ws://a/", bed.client("").await.0), accept).unwrap();
+    // It leaves and comes back, as when its daemon starts again; then it leaves with time enough.
+    for (route, replicas) in [("http://a,drain=0", [2]), ("http://a", [1]), ("http://a,drain=1h", [2])] {
+        bed.serve("web", &[route], &replicas);
+    }
+    sleep(MOMENT).await;
+    replica.send(Message::text("still")).await.unwrap();
+    assert_eq!(client.next().await.unwrap().unwrap(), Message::text("still"));
+    assert_eq!([[1], [2]].map(|replicas| bed.serve("web", &["http://a,drain=0"], &replicas)), [0, 1]);
+    sleep(MOMENT).await;
+    client.send(Message::text("last")).await.unwrap();
+    assert!(matches!(client.next().await, Some(Ok(Message::Close(Some(frame)))) if u16::from(frame.code) == 1012));
+    assert_eq!(replica.next().await.unwrap().unwrap(), Message::text("last"));
+    drop((client, replica));
+    bed.until_drained().await;
+}
+
+#[tokio::test]
+async fn a_retired_router_closes_no_connection_under_its_client() {
+    let bed = Bed::new().await;
+    bed.echo(1).await;
+    bed.serve("web", &["http://a"], &[1]);
+    let mut client = bed.client(GET).await;
+    client.hear().await;
+    bed.router.retired.cancel();
+    assert!(client.is_silent().await);
+    client.say(POST).await;
+    let last = client.hear().await;
+    assert_eq!((status(&last), header(&last, "connection")), (200, Some("close")));
+    drop(client);
+    timeout(FOR_EVER, bed.router.deserted()).await.unwrap();
+}

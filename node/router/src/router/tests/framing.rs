@@ -1,0 +1,155 @@
+//! Whose a request is, and that a replica reads it as the router did.
+
+use super::*;
+
+#[tokio::test]
+async fn a_request_finds_its_route() {
+    let bed = Bed::new().await;
+    let routes = [
+        "http://a.x",
+        "http://a.x/api",
+        "http://*.x/api/deep",
+        "http://*,rule=\"PathPrefix(`/l`) && !Query(`no`, `1`)\",priority=99",
+        "http://a.x,rule=\"HeaderRegexp(`beta`, `^y`)\"",
+        "http://in.x,internal",
+        "http://a.x",
+    ];
+    for (number, route) in (1..).zip(routes) {
+        bed.echo(number).await;
+        bed.serve(&format!("s{number}"), &[route], &[number]);
+    }
+    for (places, replica) in [
+        (&["a.x", "A.X.:8080", "a.x/apix", "a.x/api%2Fb", "a.x/log?no=1"][..], Some("1")),
+        (&["a.x/api", "a.x/api/deep", "a.x/%61pi", "a.x//api", "a.x/./api/", "a.x/api;x"], Some("2")),
+        (&["b.x/api/deep"], Some("3")),
+        (&["a.x/log", "[::1]:80/l"], Some("4")),
+        (&["c.b.x/api/deep", "x/api/deep", "in.x"], None),
+    ] {
+        for place in places {
+            assert_eq!(header(&bed.get(place, "").await, "x-replica"), replica, "{place}");
+        }
+    }
+    assert_eq!(header(&bed.get("a.x", "Beta: yes\n").await, "x-replica"), Some("5"));
+    assert!(bed.get("a.x//%61pi/%2F?%61", "").await.contains("GET /api/%2F?%61 HTTP/1.1"));
+}
+
+#[tokio::test]
+async fn what_can_be_read_in_two_ways_reaches_no_replica() {
+    let bed = Bed::new().await;
+    let mut got = bed.echo(1).await;
+    bed.serve("web", &["http://*"], &[1]);
+    let lines = [
+        "Host: b",
+        "Content-Length: 5\nTransfer-Encoding: chunked",
+        "Transfer-Encoding: chunked\ncontent-LENGTH: 5",
+        "Transfer-Encoding: gzip, chunked",
+        "Transfer-Encoding: chunked\nTransfer-Encoding: chunked",
+        "Transfer-Encoding: chunked, x",
+        "Transfer-Encoding: xchunked",
+        "Transfer-Encoding : chunked",
+        "Transfer-Encoding: \x0bchunked",
+        "Transfer-Encoding:\n chunked",
+        "Content-Length: 5\nContent-Length: 6",
+        "Content-Length: +5",
+        "Content-Length: -1",
+        "Content-Length: 0x5",
+        "Content-Length: 5, 5",
+        "Content-Length:",
+        "A: b\rC: d",
+        "A: \0",
+        ": a",
+    ];
+    let starts = [
+        "GET /a/../b",
+        "GET /%2E%2e/b",
+        "GET /a/..;/b",
+        "GET /a/..%2fb",
+        "GET /a\\..\\b",
+        "GET /%%32e",
+        "GET http://b/",
+        "OPTIONS *",
+        "CONNECT a:1",
+    ];
+    let chunks = ["-1\n", "0x1\na\n0\n", "1\nab\n0\n", "10000000000000001\na\n0\n"];
+    let mut all: Vec<String> = vec!["GET / HTTP/1.1\n".into(), "POST / HTTP/1.0\nHost: a\nTransfer-Encoding: chunked\n\n0\n".into()];
+    all.extend(lines.map(|lines| format!("POST / HTTP/1.1\nHost: a\n{lines}\n\n0\n")));
+    all.extend(starts.map(|start| format!("{start} HTTP/1.1\nHost: a\n")));
+    all.extend(["", "a/b", "b@a", "a:1@b", "a, b"].map(|host| format!("GET / HTTP/1.1\nHost: {host}\n")));
+    all.extend(chunks.map(|chunks| format!("POST / HTTP/1.1\nHost: a\nTransfer-Encoding: chunked\n\n{chunks}")));
+    for request in all {
+        let mut client = bed.client(&format!("{request}\n{GET}")).await;
+        assert_eq!((status(&client.hear().await), client.message().await), (400, None), "{request:?}");
+    }
+    assert_eq!(status(&bed.get("a", &"A: b\n".repeat(101)).await), 431);
+    assert_eq!(status(&bed.get("a", &format!("A: {}\n", "b".repeat(70_000))).await), 431);
+    assert_eq!(status(&bed.get("a", "X-Cluster-Rounds: 3\n").await), 508);
+    assert!(got.try_recv().is_err());
+}
+
+#[tokio::test]
+async fn a_body_stays_a_body() {
+    let bed = Bed::new().await;
+    let mut got = bed.echo(1).await;
+    bed.serve("web", &["http://a"], &[1]);
+    for framed in
+        [format!("Connection: content-length\nContent-Length: 27\n\n{GET}"), format!("Transfer-Encoding: chunked\n\n1b\n{GET}\n0\n\n")]
+    {
+        assert!(bed.client(&format!("GET / HTTP/1.1\nHost: a\n{framed}")).await.hear().await.ends_with(GET));
+        assert!(got.try_recv().is_ok() && got.try_recv().is_err());
+    }
+}
+
+#[tokio::test]
+async fn only_a_trusted_balancer_says_who_the_client_is() {
+    let bed = Bed::new().await;
+    bed.echo(1).await;
+    bed.serve("web", &["http://a", "https://a"], &[1]);
+    let who =
+        |answer: &str| ["x-forwarded-for", "x-real-ip", "x-forwarded-proto"].map(|name| header(answer, name).unwrap_or("-")).join(" | ");
+    let lies = "X-Forwarded-For: 6.6.6.6, 1.2.3.4, 127.0.0.9\nX-Forwarded-Proto: https\nX_Real_IP: 6.6.6.6\n";
+    let answer = bed.get("a", &format!("{lies}Forwarded: for=6.6.6.6\nConnection: x-real-ip, own\nOwn: 6.6.6.6\nTE: trailers\n")).await;
+    assert_eq!(
+        (who(&answer).as_str(), answer.contains("6.6.6.6"), header(&answer, "te")),
+        ("127.0.0.1 | 127.0.0.1 | http", false, Some("trailers"))
+    );
+    let line = format!("PROXY TCP4 5.6.7.8 1.1.1.1 1 80\nGET / HTTP/1.1\nHost: a\n{lies}\n");
+    assert_eq!(status(&bed.client(&line).await.hear().await), 400);
+
+    let routing = Routing { trusted: vec!["127.0.0.0/8".parse().unwrap()], ..Routing::default() };
+    bed.set(routing.clone());
+    let answer = bed.get("a", lies).await;
+    assert_eq!((who(&answer).as_str(), answer.contains("6.6.6.6")), ("1.2.3.4, 127.0.0.9, 127.0.0.1 | 1.2.3.4 | https", false));
+
+    bed.set(Routing { proxy_protocol: true, ..routing });
+    assert_eq!(who(&bed.client(&line).await.hear().await), "5.6.7.8 | 5.6.7.8 | http");
+    let mut client = bed.client("").await;
+    client.0.write_all(b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\x09\x08\x07\x06\x01\x01\x01\x01\0\x01\0\x50").await.unwrap();
+    client.say(GET).await;
+    assert_eq!(who(&client.hear().await), "9.8.7.6 | 9.8.7.6 | http");
+    assert_eq!(bed.client(GET).await.message().await, None);
+}
+
+#[tokio::test]
+async fn bytes_flow_freely_only_after_a_replica_has_agreed() {
+    let bed = Bed::new().await;
+    let listener = bed.played("").await;
+    let wish = |protocol| format!("GET / HTTP/1.1\nHost: a\nConnection: upgrade\nUpgrade: {protocol}\n\n");
+    let mut client = bed.client(&(wish("echo") + GET)).await;
+    let mut replica = Wire::accept(&listener).await;
+    assert_eq!(header(&replica.hear().await, "upgrade"), Some("echo"));
+    replica.answer("200 OK", "no").await;
+    assert!(client.hear().await.ends_with("no") && client.message().await.is_none() && replica.is_silent().await);
+
+    let mut client = bed.client(&wish("h2c")).await;
+    assert_eq!(header(&replica.hear().await, "upgrade"), None);
+    replica.say("HTTP/1.1 101 X\nconnection: upgrade\nupgrade: h2c\n\n").await;
+    assert_eq!(status(&client.hear().await), 502);
+
+    let mut client = bed.client(&(wish("echo") + "early\n")).await;
+    let mut replica = Wire::accept(&listener).await;
+    replica.hear().await;
+    assert!(replica.is_silent().await);
+    replica.say("HTTP/1.1 101 X\nconnection: upgrade\nupgrade: echo\n\nback\n").await;
+    assert_eq!(status(&client.hear().await), 101);
+    assert_eq!([replica.line().await.unwrap(), client.line().await.unwrap()], ["early\n", "back\n"]);
+}

@@ -1,0 +1,155 @@
+//! Which replica is asked, and what is asked again.
+
+use cluster_types::{Canary, Ratio};
+
+use super::*;
+
+#[tokio::test]
+async fn an_order_takes_no_connection_that_its_server_may_be_closing() {
+    let bed = Bed::new().await;
+    let listener = bed.played("").await;
+    let mut client = bed.client("").await;
+    let mut connections = Vec::new();
+    // The server was never seen to bear twice this pause.
+    for pause in [MOMENT, 10 * MOMENT] {
+        sleep(pause).await;
+        client.say(POST).await;
+        let mut replica = Wire::accept(&listener).await;
+        replica.hear().await;
+        replica.answer("200 OK", "").await;
+        client.hear().await;
+        connections.push(replica);
+    }
+    client.say(POST).await;
+    assert!(connections[1].hear().await.starts_with("POST"), "one that was used just now is safe");
+}
+
+#[tokio::test]
+async fn only_what_may_be_done_twice_is_sent_again() {
+    let large = format!("PUT / HTTP/1.1\nHost: a\nContent-Length: 70000\n\n{}", "x".repeat(70_000));
+    for (request, tries) in [(POST, 1), (&large, 1), (GET, 3), (&POST.replace("POST", "PUT"), 3)] {
+        let bed = Bed::new().await;
+        let listener = bed.played("").await;
+        let mut client = bed.client(request).await;
+        for _ in 0..tries {
+            assert!(Wire::accept(&listener).await.hear().await.ends_with(&request[request.len() - 2..]));
+        }
+        assert_eq!(status(&client.hear().await), 502);
+    }
+}
+
+#[tokio::test]
+async fn an_answer_that_breaks_off_or_never_begins_is_no_success() {
+    let bed = Bed::new().await;
+    let listener = bed.played("timeout=1s").await;
+    let mut client = bed.client(GET).await;
+    let _silent = Wire::accept(&listener).await;
+    assert_eq!(status(&client.hear().await), 504);
+    client.say(GET).await;
+    let mut replica = Wire::accept(&listener).await;
+    replica.hear().await;
+    replica.say("HTTP/1.1 200 OK\ntransfer-encoding: chunked\n\n1\na\n").await;
+    drop(replica);
+    assert_eq!(client.message().await, None);
+}
+
+#[tokio::test]
+async fn requests_wait_for_a_replica_but_not_all_and_not_in_vain() {
+    let bed = Bed::with(Limits { held: 1, ..Limits::default() }).await;
+    bed.serve("web", &["http://a"], &[]);
+    let mut client = bed.client(POST).await;
+    assert!(client.is_silent().await);
+    assert_eq!(status(&bed.get("a", "").await), 503);
+    bed.serve("web", &["http://a"], &[1, 2]);
+    assert!(client.is_silent().await, "they do not listen yet");
+    bed.echo(2).await;
+    assert_eq!(status(&client.hear().await), 200);
+    let mut stopped = bed.service("web", &["http://a"], &[]);
+    stopped.routes.as_mut().unwrap().is_stopped = true;
+    bed.put(ViewItem::Service(stopped));
+    assert_eq!(status(&bed.get("a", "").await), 503);
+    assert_eq!(
+        bed.router.traffic(&[]).iter().map(|it| (it.revision, it.answers.errors(), it.held)).collect::<Vec<_>>(),
+        [(0, 2, 0), (2, 0, 1)]
+    );
+}
+
+#[tokio::test]
+async fn those_that_fail_are_left_alone_but_no_more_than_a_third() {
+    let bed = Bed::new().await;
+    for replica in 1..=3 {
+        bed.echo(replica).await;
+    }
+    bed.serve("web", &["http://a"], &[1, 2, 3]);
+    for _ in 0..100 {
+        bed.get("a", "x-status-1: 503\nx-status-2: 503\n").await;
+    }
+    let ejected: Vec<_> = bed.router.traffic(&[]).into_iter().filter(|traffic| !traffic.ejected.is_empty()).collect();
+    assert!(matches!(&ejected[..], [one] if one.revision < 3 && one.answers.count() == 5), "{ejected:?}");
+}
+
+#[tokio::test]
+async fn a_client_stays_at_its_replica_and_on_its_side_of_a_canary() {
+    let bed = Bed::new().await;
+    bed.echo(1).await;
+    bed.echo(2).await;
+    let mut service = bed.service("web", &["http://a,sticky=id", "http://b"], &[1, 2]);
+    service.routes.as_mut().unwrap().canary = Some(Canary { revision: 2, share: Ratio(100) });
+    bed.put(ViewItem::Service(service));
+    assert!(header(&bed.get("b", "").await, "set-cookie").unwrap().starts_with("cluster-canary="));
+    let first = bed.get("a", "Cookie: cluster-canary=0\n").await;
+    let mark = header(&first, "set-cookie").unwrap().split(';').next().unwrap();
+    for (host, lot, replica) in [("b", 99, "2"), ("b", 100, "1"), ("a", 999, "2")].repeat(10) {
+        let answer = bed.get(host, &format!("Cookie: cluster-canary={lot}; {mark}\n")).await;
+        assert_eq!((header(&answer, "x-replica"), header(&answer, "set-cookie")), (Some(replica), None));
+    }
+    bed.serve("web", &["http://a,sticky=id"], &[1]);
+    assert!(header(&bed.get("a", &format!("Cookie: {mark}\n")).await, "set-cookie").is_some_and(|new| !new.starts_with(mark)));
+}
+
+#[tokio::test]
+async fn each_of_5000_services_keeps_its_last_requests() {
+    let bed = Bed::new().await;
+    bed.echo(1).await;
+    let service = |number| Arc::new(ViewItem::Service(bed.service(&format!("s{number}"), &[&format!("http://s{number}")], &[1])));
+    bed.router.apply(&Delivery { put: (0..5_000).map(service).collect(), ..Delivery::default() });
+    for number in 0..25 {
+        bed.get(&format!("s4999/{number}?secret"), "").await;
+    }
+    let wanted = Wanted { service: "s4999".to_owned(), tail: Some(1), since_ns: None };
+    let last = &bed.router.requests(&wanted, None).lines[0].text;
+    assert!(last.contains(r#""path":"/24""#) && last.contains(r#""replica":"s4999.1""#), "{last}");
+    assert_eq!(bed.router.requests(&wanted, Some(0)).lines[0].text, r#"{"missed":5}"#);
+}
+
+#[tokio::test]
+async fn answers_without_a_body_keep_their_connection_in_step() {
+    let bed = Bed::new().await;
+    let listener = bed.played("compress").await;
+    let mut client = bed.client(&format!("{}{GET}{GET}", GET.replace("GET", "HEAD"))).await;
+    let mut replica = Wire::accept(&listener).await;
+    for answer in [
+        "200 OK\ncontent-length: 9000\n\n",
+        "304 X\ncontent-length: 9000\n\n",
+        "200 OK\ncontent-length: 9\ntransfer-encoding: chunked\n\n1\na\n0\n\n",
+    ] {
+        replica.hear().await;
+        replica.say(&format!("HTTP/1.1 {answer}")).await;
+    }
+    assert_eq!(header(&client.head().await.unwrap(), "content-length"), Some("9000"));
+    assert_eq!(status(&client.head().await.unwrap()), 304);
+    assert!(client.hear().await.ends_with("\n\na"));
+}
+
+#[tokio::test]
+async fn a_replica_may_speak_tls_with_any_certificate() {
+    let bed = Bed::new().await;
+    let listener = bed.played("protocol=https").await;
+    let made = rcgen::generate_simple_self_signed(["other".to_owned()]).unwrap();
+    let config = rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(vec![made.cert.into()], made.signing_key.into());
+    let mut client = bed.client(GET).await;
+    let mut replica = tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap())).accept(Wire::accept(&listener).await.0).await.unwrap();
+    assert!(replica.fill_buf().await.unwrap().starts_with(b"GET / "));
+    replica.write_all(b"HTTP/1.1 204 X\r\n\r\n").await.unwrap();
+    assert_eq!(status(&client.hear().await), 204);
+}

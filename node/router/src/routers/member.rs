@@ -1,0 +1,163 @@
+//! One router as its daemon knows it: by a unix socket that is named after its process.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::net::UnixListener;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use std::{fs, io};
+
+use cluster_types::{Delivered, Delivery, Items, Scheme, ViewItems};
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
+use serde::de::DeserializeOwned;
+use tokio::net::UnixStream;
+use tokio::sync::Notify;
+
+use crate::line::{self, Bundle, Call, Hello};
+use crate::process;
+
+/// This very program, also when its file was replaced.
+const PROGRAM: &str = "/proc/self/exe";
+/// A router that takes longer to answer hangs, and serves nobody.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Member {
+    pub(super) socket: PathBuf,
+    pub(super) answering: BTreeSet<Ipv4Addr>,
+    /// Whether it is of another build, or has asked for a successor.
+    is_stale: Arc<AtomicBool>,
+    is_retired: bool,
+    has_ended: Arc<AtomicBool>,
+    ports: Vec<Scheme>,
+    view: Option<Arc<ViewItems>>,
+    certificates: Option<Arc<Items<Bundle>>>,
+}
+
+impl Member {
+    /// It gets its socket as standard input, and an empty folder to shut itself in.
+    pub(super) fn start(folder: &Path) -> io::Result<Self> {
+        let (empty, unnamed) = (folder.join("empty"), folder.join("next"));
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&empty)?;
+        let _ = fs::remove_file(&unnamed);
+        let mut command = Command::new(PROGRAM);
+        command.arg0("cluster").args([process::WORD, &build()?]).env_clear().current_dir(empty);
+        let child = command.stdin(OwnedFd::from(UnixListener::bind(&unnamed)?)).stdout(Stdio::null()).spawn()?;
+        let socket = folder.join(child.id().to_string());
+        fs::rename(unnamed, &socket)?;
+        tracing::info!(pid = child.id(), "a router starts");
+        Ok(Self { socket, ..Self::default() })
+    }
+
+    /// One that an earlier daemon started. Its ports are added.
+    pub(super) async fn find(socket: PathBuf, ports: &mut BTreeMap<Scheme, OwnedFd>, wake: &Arc<Notify>) -> Option<Self> {
+        let mut member = Some(Self { socket, ..Self::default() }).filter(|member| !member.socket.is_dir())?;
+        let (hello, sockets) = call::<Hello>(&member.socket, &Call::Hello, &[]).await.inspect_err(|error| member.bury(error)).ok()?;
+        ports.extend(hello.ports.iter().copied().zip(sockets));
+        member.is_stale.store(build().ok() != Some(hello.build), Ordering::Relaxed);
+        member.ports = hello.ports;
+        member.watch(wake);
+        Some(member)
+    }
+
+    /// Wakes the daemon when it wants a successor, and when it has ended.
+    pub(super) fn watch(&self, wake: &Arc<Notify>) {
+        let (socket, wake, [is_stale, has_ended]) =
+            (self.socket.clone(), Arc::clone(wake), [&self.is_stale, &self.has_ended].map(Arc::clone));
+        tokio::spawn(async move {
+            while ask::<()>(&socket, &Call::Watch, &[]).await.is_ok() {
+                is_stale.store(true, Ordering::Relaxed);
+                wake.notify_one();
+            }
+            has_ended.store(true, Ordering::Relaxed);
+            wake.notify_one();
+        });
+    }
+
+    pub(super) fn accepts(&self) -> bool {
+        !self.ports.is_empty()
+    }
+
+    pub(super) fn is_fresh(&self) -> bool {
+        !self.is_stale.load(Ordering::Relaxed)
+    }
+
+    /// Sends what is new to it, and hears who still answers.
+    pub(super) async fn tell(&mut self, view: &Arc<ViewItems>, certificates: Option<&Arc<Items<Bundle>>>) -> io::Result<()> {
+        if let Some(news) = certificates.map(|certificates| news(&mut self.certificates, certificates)).filter(|news| !news.is_empty()) {
+            call::<()>(&self.socket, &Call::Certificates(news), &[]).await?;
+        }
+        let news = news(&mut self.view, view);
+        if !news.is_empty() || !self.answering.is_empty() || self.has_ended.load(Ordering::Relaxed) {
+            (self.answering, _) = call(&self.socket, &Call::View(news), &[]).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn listen(&mut self, ports: &BTreeMap<Scheme, OwnedFd>) -> io::Result<()> {
+        for (scheme, socket) in ports {
+            if !self.ports.contains(scheme) {
+                call::<()>(&self.socket, &Call::Listen(*scheme), &[socket.as_fd()]).await?;
+                self.ports.push(*scheme);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn retire(&mut self) -> io::Result<()> {
+        if !self.is_retired {
+            call::<()>(&self.socket, &Call::Retire, &[]).await?;
+            (self.is_retired, self.ports) = (true, Vec::new());
+        }
+        Ok(())
+    }
+
+    /// Makes an end of one that does not answer. While its socket takes connections, the number in its name is still its own.
+    pub(super) fn bury(&self, error: &io::Error) {
+        let pid = self.socket.file_name().and_then(|name| Pid::from_raw(name.to_str()?.parse().ok()?));
+        if !self.is_retired {
+            tracing::warn!(socket = %self.socket.display(), %error, "a router has ended, or does not answer");
+        }
+        if let Some(pid) = pid {
+            if error.kind() != io::ErrorKind::ConnectionRefused {
+                let _ = kill_process(pid, Signal::KILL);
+            }
+            tokio::spawn(async move {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                // That of an earlier daemon is no child of this one.
+                let _ = waitpid(Some(pid), WaitOptions::NOHANG);
+            });
+        }
+        let _ = fs::remove_file(&self.socket);
+    }
+}
+
+fn news<T: Delivered>(sent: &mut Option<Arc<Items<T>>>, wanted: &Arc<Items<T>>) -> Delivery<T> {
+    match sent.replace(Arc::clone(wanted)) {
+        Some(sent) if Arc::ptr_eq(&sent, wanted) => Delivery::default(),
+        Some(sent) => Delivery::between(&sent, wanted),
+        None => Delivery::whole(wanted),
+    }
+}
+
+/// Tells one file of the program from another, without reading it.
+fn build() -> io::Result<String> {
+    fs::metadata(PROGRAM).map(|file| format!("{}.{}", file.ino(), file.mtime()))
+}
+
+pub(super) async fn call<T: DeserializeOwned>(socket: &Path, call: &Call, sockets: &[BorrowedFd<'_>]) -> io::Result<(T, Vec<OwnedFd>)> {
+    tokio::time::timeout(PATIENCE, ask(socket, call, sockets)).await?
+}
+
+async fn ask<T: DeserializeOwned>(socket: &Path, call: &Call, sockets: &[BorrowedFd<'_>]) -> io::Result<(T, Vec<OwnedFd>)> {
+    let mut line = UnixStream::connect(socket).await?;
+    line::send(&mut line, call, sockets).await?;
+    line::receive(&mut line).await
+}

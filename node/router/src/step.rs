@@ -1,0 +1,163 @@
+//! A middleware, ready to be carried out: what it does to a request before a replica has it, and to the answer after.
+
+mod packer;
+mod users;
+
+use cluster_types::Scheme;
+use cluster_types::route::{Middleware, Target};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
+use http_body_util::{BodyExt as _, Limited};
+use ipnet::IpNet;
+use regex::Regex;
+
+pub(crate) use self::packer::Packer;
+use self::users::Users;
+use crate::answer::Answer;
+use crate::head::{self, Head, value};
+use crate::refusal::Refusal;
+use crate::visit::Visit;
+
+/// See [`Middleware`].
+pub(crate) enum Step {
+    ToHttps {
+        is_permanent: bool,
+    },
+    Redirect {
+        pattern: Regex,
+        to: String,
+        is_permanent: bool,
+    },
+    Rewrite(Regex, String),
+    Strip(Vec<String>),
+    Prefix(String),
+    BasicAuth(Users),
+    ForwardAuth(Target, Vec<HeaderName>),
+    Addresses {
+        list: Vec<IpNet>,
+        get_in: bool,
+    },
+    RequestHeader(HeaderName, HeaderValue),
+    ResponseHeader(HeaderName, HeaderValue),
+    MaxBody(u64),
+    Compress,
+    ErrorPage(Target, Vec<(u16, u16)>),
+    /// What should stand here is not known, and may have been a guard.
+    Closed,
+}
+
+impl Step {
+    pub(crate) fn of(middleware: &Middleware) -> Option<Self> {
+        Some(match middleware.clone() {
+            Middleware::ToHttps { is_permanent } => Self::ToHttps { is_permanent },
+            Middleware::Redirect { pattern, to, is_permanent } => Self::Redirect { pattern: pattern.parse().ok()?, to, is_permanent },
+            Middleware::Rewrite(pattern, to) => Self::Rewrite(pattern.parse().ok()?, to),
+            Middleware::Strip(paths) => Self::Strip(paths),
+            Middleware::Prefix(path) => Self::Prefix(path),
+            Middleware::BasicAuth(lines) => Self::BasicAuth(Users::of(&lines)),
+            Middleware::ForwardAuth(target, names) => {
+                Self::ForwardAuth(target, names.iter().map(|name| name.parse().ok()).collect::<Option<_>>()?)
+            }
+            Middleware::Allow(list) => Self::Addresses { list, get_in: true },
+            Middleware::Deny(list) => Self::Addresses { list, get_in: false },
+            Middleware::RequestHeader(name, text) => Self::RequestHeader(name.parse().ok()?, text.parse().ok()?),
+            Middleware::ResponseHeader(name, text) => Self::ResponseHeader(name.parse().ok()?, text.parse().ok()?),
+            Middleware::MaxBody(bytes) => Self::MaxBody(bytes),
+            Middleware::Compress => Self::Compress,
+            Middleware::ErrorPage(target, statuses) => Self::ErrorPage(target, statuses),
+            Middleware::Use(_) => Self::Closed,
+        })
+    }
+
+    /// Gives the answer when the request is to go no further.
+    pub(crate) async fn before(&self, visit: &mut Visit<'_>) -> Result<Option<Response<Answer>>, Refusal> {
+        let (path, head) = (visit.head.parts.uri.clone(), &mut visit.head);
+        let path = path.path();
+        match self {
+            Self::ToHttps { is_permanent } => {
+                return Ok((head.scheme == Scheme::Http).then(|| redirect(head, &head.url(Scheme::Https), *is_permanent)));
+            }
+            Self::Redirect { pattern, to, is_permanent } => {
+                let url = head.url(head.scheme);
+                return Ok(Some(pattern.replace(&url, to))
+                    .filter(|other| *other != url)
+                    .map(|other| redirect(head, &other, *is_permanent)));
+            }
+            Self::Rewrite(pattern, to) => head.set_path(&pattern.replace_all(path, to))?,
+            Self::Strip(fronts) => {
+                if let Some((front, rest)) = fronts.iter().find_map(|front| Some((front, path.strip_prefix(front)?))) {
+                    head.set_path(rest)?;
+                    head.parts.headers.insert("x-forwarded-prefix", value(front));
+                }
+            }
+            Self::Prefix(front) => head.set_path(&format!("{front}{path}"))?,
+            Self::BasicAuth(users) => users.admit(&head.parts.headers).await.ok_or(Refusal::STRANGER)?,
+            Self::ForwardAuth(target, names) => return vouch(visit, target, names).await,
+            Self::Addresses { list, get_in } if list.iter().any(|range| range.contains(&head.client)) != *get_in => {
+                return Err(Refusal::FORBIDDEN);
+            }
+            Self::RequestHeader(name, text) => set(&mut head.parts.headers, name, text),
+            Self::MaxBody(bytes) => visit.upload.limit(*bytes)?,
+            Self::Closed => return Err(Refusal::CLOSED),
+            Self::Addresses { .. } | Self::ResponseHeader(..) | Self::Compress | Self::ErrorPage(..) => {}
+        }
+        Ok(None)
+    }
+
+    pub(crate) async fn after(&self, visit: &Visit<'_>, response: &mut Response<Answer>) {
+        let status = response.status();
+        match self {
+            Self::ResponseHeader(name, text) => set(response.headers_mut(), name, text),
+            Self::Compress => Packer::offer(&visit.head, response),
+            Self::ErrorPage(target, statuses) if statuses.iter().any(|(from, to)| (*from..=*to).contains(&status.as_u16())) => {
+                let page = visit.ask(target, &target.path.replace("{status}", status.as_str())).await;
+                if let Some(page) = page.ok().filter(|page| page.status().is_success() || page.status() == status) {
+                    replace_body(response, page);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+/// A client that sent a body is told to send it again.
+pub(crate) fn redirect(head: &Head, to: &str, is_permanent: bool) -> Response<Answer> {
+    let mut response = Response::default();
+    *response.status_mut() = match (is_permanent, head.parts.method.is_safe()) {
+        (true, true) => StatusCode::MOVED_PERMANENTLY,
+        (true, false) => StatusCode::PERMANENT_REDIRECT,
+        (false, true) => StatusCode::FOUND,
+        (false, false) => StatusCode::TEMPORARY_REDIRECT,
+    };
+    response.headers_mut().insert(header::LOCATION, value(to));
+    response
+}
+
+fn set(headers: &mut HeaderMap, name: &HeaderName, text: &HeaderValue) {
+    head::remove(headers, name);
+    if !text.is_empty() {
+        headers.insert(name, text.clone());
+    }
+}
+
+/// Asks who may enter. What the client itself has said under these names never counts.
+async fn vouch(visit: &mut Visit<'_>, target: &Target, names: &[HeaderName]) -> Result<Option<Response<Answer>>, Refusal> {
+    let said = visit.ask(target, &target.path).await?;
+    if !said.status().is_success() {
+        return Ok(Some(said));
+    }
+    for name in names {
+        head::remove(&mut visit.head.parts.headers, name);
+        visit.head.parts.headers.extend(said.headers().get_all(name).iter().map(|text| (name.clone(), text.clone())));
+    }
+    // A connection is used again only when its answer was read.
+    tokio::spawn(tokio::time::timeout(std::time::Duration::from_secs(1), Limited::new(said.into_body(), 64 << 10).collect()));
+    Ok(None)
+}
+
+/// The status stays, and what it asks of the client, such as a password.
+fn replace_body(response: &mut Response<Answer>, page: Response<Answer>) {
+    for name in [header::CONTENT_TYPE, header::CONTENT_LENGTH, header::CONTENT_ENCODING, header::ETAG] {
+        set(response.headers_mut(), &name, page.headers().get(&name).unwrap_or(&value("")));
+    }
+    *response.body_mut() = page.into_body();
+}

@@ -1,0 +1,88 @@
+//! Packs an answer with gzip while it passes. What has come is sent as soon as the replica pauses, so a page that is made slowly arrives as it is made.
+
+use std::io::Write as _;
+use std::task::Poll;
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use http::{Response, header};
+use http_body::{Body as _, Frame};
+
+use crate::answer::{Answer, Polled};
+use crate::head::{EVENTS, Head, has_type, names, value, words};
+
+/// A smaller answer fits one packet anyway.
+const WORTH: u64 = 1_024;
+/// Streams, and what is packed by its nature.
+const NEVER: [&str; 11] = [
+    EVENTS,
+    "application/grpc",
+    "application/zip",
+    "application/gzip",
+    "video/",
+    "audio/",
+    "font/woff",
+    "image/jpeg",
+    "image/png",
+    "image/webp",
+    "image/avif",
+];
+
+/// See the module.
+pub(crate) struct Packer {
+    encoder: GzEncoder<Vec<u8>>,
+    holds_back: bool,
+    has_ended: bool,
+}
+
+impl Packer {
+    /// Has an answer packed where that is right.
+    pub(crate) fn offer(head: &Head, response: &mut Response<Answer>) {
+        let headers = response.headers();
+        let is_fixed = [header::CONTENT_ENCODING, header::CONTENT_RANGE, header::TRAILER].iter().any(|name| headers.contains_key(name));
+        let is_small = response.body().size_hint().upper().is_some_and(|bytes| bytes < WORTH);
+        let is_part = response.status() == http::StatusCode::PARTIAL_CONTENT;
+        if is_fixed
+            || is_small
+            || is_part
+            || names(headers, &header::CACHE_CONTROL, "no-transform")
+            || NEVER.iter().any(|it| has_type(headers, it))
+        {
+            return;
+        }
+        let headers = response.headers_mut();
+        headers.append(header::VARY, value("Accept-Encoding"));
+        if words(&head.parts.headers, &header::ACCEPT_ENCODING).any(takes_gzip) {
+            let weak = headers.remove(header::ETAG).and_then(|tag| Some(format!("W/{}", tag.to_str().ok()?.trim_start_matches("W/"))));
+            headers.extend(weak.map(|weak| (header::ETAG, value(&weak))));
+            headers.remove(header::CONTENT_LENGTH);
+            headers.remove(header::ACCEPT_RANGES);
+            headers.insert(header::CONTENT_ENCODING, value("gzip"));
+            let encoder = GzEncoder::new(Vec::new(), Compression::new(3));
+            response.body_mut().packer = Some(Box::new(Self { encoder, holds_back: false, has_ended: false }));
+        }
+    }
+
+    pub(crate) fn poll(&mut self, mut source: impl FnMut() -> Polled) -> Polled {
+        while self.encoder.get_ref().is_empty() && !self.has_ended {
+            let polled = source()?;
+            let held_back = std::mem::replace(&mut self.holds_back, polled.is_ready());
+            self.has_ended = matches!(polled, Poll::Ready(None));
+            // Memory takes all that is written.
+            let _ = match polled {
+                Poll::Ready(Some(frame)) => self.encoder.write_all(&frame.into_data().unwrap_or_default()),
+                Poll::Ready(None) => self.encoder.try_finish(),
+                Poll::Pending if held_back => self.encoder.flush(),
+                Poll::Pending => return Poll::Pending,
+            };
+        }
+        Poll::Ready(
+            Some(std::mem::take(self.encoder.get_mut())).filter(|packed| !packed.is_empty()).map(|packed| Ok(Frame::data(packed.into()))),
+        )
+    }
+}
+
+fn takes_gzip(word: &str) -> bool {
+    let (coding, weight) = word.split_once(';').unwrap_or((word, ""));
+    coding.trim().eq_ignore_ascii_case("gzip") && weight.trim().trim_start_matches("q=").parse() != Ok(0.0)
+}

@@ -1,0 +1,158 @@
+//! Which route a request belongs to. Made of each view, with all that did not change taken from the table before.
+//!
+//! A host that is named wins over a wildcard, that over `*`, and then the longer path. A priority that is given may overturn that: beside it a
+//! route without one counts as long as its rule would be in Traefik's words.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use cluster_types::route::{ANY_HOST, Matcher, Rule, Target, covers};
+use cluster_types::{NodeId, Route, Routing, RoutingView, Scheme, ServiceId, ViewItem, ViewItems, ViewKey};
+use regex::Regex;
+
+use crate::head::Head;
+use crate::replica::Replica;
+use crate::service::Service;
+use crate::step::Step;
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Table {
+    pub(crate) node: Option<NodeId>,
+    pub(crate) all: RoutingView,
+    pub(crate) services: BTreeMap<ServiceId, Arc<Service>>,
+    /// By host, the strongest first. A wildcard is without its star, so `*` is the empty text.
+    hosts: HashMap<String, Vec<Entry>>,
+    /// By their names and aliases.
+    named: HashMap<String, Vec<Arc<Service>>>,
+}
+
+/// A route with its service.
+#[derive(Clone)]
+pub(crate) struct Entry {
+    pub(crate) service: Arc<Service>,
+    pub(crate) way: Arc<Way>,
+}
+
+/// A route, ready to be carried out.
+pub(crate) struct Way {
+    pub(crate) route: Route,
+    pub(crate) name: Arc<str>,
+    pub(crate) steps: Vec<Step>,
+    rule: Option<Rule<Regex>>,
+    rank: usize,
+}
+
+impl Table {
+    /// A replica that comes back while it is `leaving` goes on as it was.
+    pub(crate) fn of(view: &ViewItems, old: &Self, leaving: &[Arc<Replica>]) -> Self {
+        let mut table = Self::default();
+        if let Some(ViewItem::Routing(all)) = view.get(&ViewKey::Routing).map(|item| &**item) {
+            table.all = all.clone();
+        }
+        let are_chains_same = table.all.routing.chains == old.all.routing.chains;
+        for item in view.values() {
+            match &**item {
+                ViewItem::Own(own) => table.node = Some(own.node),
+                ViewItem::Service(seen) => table.add(match old.services.get(&seen.id) {
+                    Some(old) if are_chains_same && old.view == *seen => Arc::clone(old),
+                    old => {
+                        let routes = seen.routes.as_ref().map_or(&[][..], |routes| &routes.list);
+                        let same = old.filter(|old| are_chains_same && old.routes.list == routes).map(|old| old.ways.clone());
+                        let ways =
+                            same.unwrap_or_else(|| routes.iter().map(|route| Arc::new(Way::of(route, &table.all.routing))).collect());
+                        Arc::new(Service::new(seen, ways, old.map(|old| &**old), leaving))
+                    }
+                }),
+                ViewItem::Peer(_) | ViewItem::Network(_) | ViewItem::Routing(_) => {}
+            }
+        }
+        // Two services may have come by one route: on every host the same one has it.
+        table.hosts.values_mut().for_each(|entries| entries.sort_by_cached_key(|it| (Reverse(it.way.rank), it.service.view.name.clone())));
+        table.services.values().for_each(|service| service.book.share(table.services.len()));
+        table
+    }
+
+    fn add(&mut self, service: Arc<Service>) {
+        for way in &service.ways {
+            let entry = Entry { service: Arc::clone(&service), way: Arc::clone(way) };
+            self.hosts.entry(way.route.host.trim_start_matches(ANY_HOST).to_owned()).or_default().push(entry);
+        }
+        for name in service.view.networks.iter().take(1).flat_map(|network| &network.aliases).chain([&service.view.name]) {
+            self.named.entry(name.clone()).or_default().push(Arc::clone(&service));
+        }
+        self.services.insert(service.view.id, service);
+    }
+
+    /// Whose a request of the world is.
+    pub(crate) fn find(&self, scheme: Scheme, head: &Head) -> Option<&Entry> {
+        let takes = |way: &Way| !way.route.is_internal && way.rule.as_ref().is_none_or(|rule| holds(rule, head));
+        self.best(scheme, &head.host, head.parts.uri.path(), takes)
+    }
+
+    /// Whom a route of `asker` means. Two stacks may use one alias: it counts in the asker's network, or where only one service has it.
+    pub(crate) fn target(&self, asker: &Service, target: &Target) -> Option<Entry> {
+        let named = self.named.get(&target.host).map_or(&[][..], Vec::as_slice);
+        let network = |service: &Service| service.view.networks.first().map(|first| first.network);
+        let near = named.iter().find(|service| network(service) == network(asker));
+        match near.or_else(|| named.iter().find(|service| named.len() == 1 || service.view.name == target.host)) {
+            Some(service) => {
+                let way = service.ways.iter().min_by_key(|way| Some(way.route.port) != target.port)?;
+                Some(Entry { service: Arc::clone(service), way: Arc::clone(way) })
+            }
+            // A wildcard's service is not asked who may enter because the one that should be is away.
+            None => self.best(target.scheme, &target.host, target.path.split('?').next()?, |way| way.route.host == target.host).cloned(),
+        }
+    }
+
+    fn best(&self, scheme: Scheme, host: &str, path: &str, takes: impl Fn(&Way) -> bool) -> Option<&Entry> {
+        let keys = [Some(host), host.find('.').map(|dot| &host[dot..]), Some("")];
+        let fits = |it: &&Entry| it.way.route.scheme == scheme && is_below(&it.way.route.path, path) && takes(&it.way);
+        let found = keys.into_iter().flatten().filter_map(|key| self.hosts.get(key)?.iter().find(fits));
+        found.reduce(|best, next| if next.way.route.priority.is_some() && next.way.rank > best.way.rank { next } else { best })
+    }
+}
+
+impl Way {
+    /// What the managers have let through can be compiled. Were it otherwise, the route would take its requests and refuse them.
+    fn of(route: &Route, routing: &Routing) -> Self {
+        let rule = route.rule.as_ref().map(|rule| rule.parse::<Rule>().ok()?.compile(&Regex::new).ok());
+        let steps: Option<Vec<Step>> = routing.expand(&route.chain).map(Step::of).collect();
+        let steps = steps.filter(|_| !matches!(rule, Some(None))).unwrap_or_else(|| vec![Step::Closed]);
+        let path = if route.path == "/" { 0 } else { " && PathPrefix(``)".len() + route.path.len() };
+        let length = "Host(``)".len() + route.host.len() + path + route.rule.as_ref().map_or(0, |rule| " && ".len() + rule.len());
+        let rank = route.priority.map_or(length, |priority| priority as usize);
+        Self { route: route.clone(), name: route.name().into(), steps, rule: rule.flatten(), rank }
+    }
+}
+
+/// By whole segments.
+fn is_below(above: &str, path: &str) -> bool {
+    path.strip_prefix(above.trim_end_matches('/')).is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', ';']))
+}
+
+fn holds(rule: &Rule<Regex>, head: &Head) -> bool {
+    match rule {
+        Rule::All(rules) => rules.iter().all(|rule| holds(rule, head)),
+        Rule::Any(rules) => rules.iter().any(|rule| holds(rule, head)),
+        Rule::Not(rule) => !holds(rule, head),
+        Rule::Is(Matcher::Host, name) => covers(name, &head.host),
+        Rule::Is(part, text) => has(head, part, |value| value == text),
+        Rule::Like(part, pattern) => has(head, part, |value| pattern.is_match(value)),
+        Rule::PathPrefix(front) => head.parts.uri.path().starts_with(front),
+        Rule::Client(addresses) => addresses.iter().any(|range| range.contains(&head.client)),
+    }
+}
+
+fn has(Head { parts, host, .. }: &Head, part: &Matcher, fits: impl Fn(&str) -> bool) -> bool {
+    match part {
+        Matcher::Host => fits(host),
+        Matcher::Path => fits(parts.uri.path()),
+        Matcher::Method => fits(parts.method.as_str()),
+        Matcher::Header(name) => parts.headers.get_all(name).iter().any(|value| value.to_str().is_ok_and(&fits)),
+        Matcher::Query(name) => {
+            form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes()).any(|(key, it)| key == *name && fits(&it))
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Which certificate a client is shown. For a name without one the handshake is refused: one that nobody believes would teach people to click on.
+
+mod replica;
+
+use std::collections::{BTreeMap, HashMap};
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use aws_lc_rs::digest::{SHA256, digest};
+use cluster_types::route::wildcard_of;
+use cluster_types::{Delivery, NamedId};
+use parking_lot::Mutex;
+use rustls::ServerConfig;
+use rustls::crypto::aws_lc_rs::{Ticketer, default_provider};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::{Acceptor, NoServerSessionStorage, ResolvesServerCertUsingSni};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
+use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::server::TlsStream;
+use x509_parser::prelude::GeneralName;
+
+pub(crate) use self::replica::connect;
+use crate::line::Bundle;
+use crate::router::Router;
+
+/// What an authority speaks when it looks (RFC 8737).
+const ACME: &[u8] = b"acme-tls/1";
+/// The alert `unrecognized_name`, which rustls cannot be made to send.
+const UNKNOWN_NAME: [u8; 7] = [21, 3, 3, 0, 2, 2, 112];
+
+/// See the module.
+pub(crate) struct Certificates {
+    usual: ServerConfig,
+    all: Mutex<BTreeMap<(NamedId, u64), Arc<Served>>>,
+    by_name: ArcSwap<HashMap<String, Arc<Served>>>,
+}
+
+struct Served {
+    config: Arc<ServerConfig>,
+    names: Vec<String>,
+    /// When it came, and when it ends.
+    since: u64,
+    until: x509_parser::time::ASN1Time,
+}
+
+impl Certificates {
+    pub(crate) fn new() -> Result<Self, rustls::Error> {
+        let builder = ServerConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions()?;
+        let mut usual = builder.with_no_client_auth().with_cert_resolver(Arc::new(ResolvesServerCertUsingSni::new()));
+        usual.alpn_protocols = ["h2", "http/1.1", "http/1.0"].map(Into::into).into();
+        (usual.ticketer, usual.session_storage, usual.send_tls13_tickets) = (Ticketer::new()?, Arc::new(NoServerSessionStorage {}), 1);
+        Ok(Self { usual, all: Mutex::default(), by_name: ArcSwap::default() })
+    }
+
+    /// The managers have read each as we do.
+    pub(crate) fn apply(&self, news: &Delivery<Bundle>) {
+        let mut all = self.all.lock();
+        all.retain(|key, _| !news.full && !news.remove.contains(key));
+        all.extend(news.put.iter().filter_map(|bundle| Some((bundle.key, Arc::new(self.read(bundle)?)))));
+        let mut oldest_first: Vec<&Arc<Served>> = all.values().collect();
+        oldest_first.sort_by_key(|served| served.until);
+        self.by_name
+            .store(Arc::new(oldest_first.into_iter().flat_map(|it| it.names.iter().map(|name| (name.clone(), Arc::clone(it)))).collect()));
+    }
+
+    /// Of a name's own and a wildcard, one that has not ended; else the one that came last.
+    pub(crate) fn find(&self, host: &str) -> Option<Arc<ServerConfig>> {
+        let (by_name, now) = (self.by_name.load(), x509_parser::time::ASN1Time::now());
+        let both = [by_name.get(host), wildcard_of(host).and_then(|wildcard| by_name.get(&wildcard))];
+        both.into_iter().flatten().max_by_key(|served| (served.until > now, served.since)).map(|served| Arc::clone(&served.config))
+    }
+
+    fn read(&self, bundle: &Bundle) -> Option<Served> {
+        let chain: Vec<_> = CertificateDer::pem_slice_iter(bundle.pem.as_bytes()).collect::<Result<_, _>>().ok()?;
+        let config = self.config(chain.clone(), PrivateKeyDer::from_pem_slice(bundle.pem.as_bytes()).ok()?)?.into();
+        let (_, leaf) = x509_parser::parse_x509_certificate(chain.first()?).ok()?;
+        let names = leaf.subject_alternative_name().ok()??.value.general_names.iter().filter_map(|name| match name {
+            GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
+            GeneralName::IPAddress([a, b, c, d]) => Some(Ipv4Addr::new(*a, *b, *c, *d).to_string()),
+            _ => None,
+        });
+        Some(Served { config, names: names.collect(), since: bundle.key.1, until: leaf.validity().not_after })
+    }
+
+    /// A certificate that has nothing but the answer to a challenge.
+    fn proof(&self, host: &str, answer: &str) -> Option<Arc<ServerConfig>> {
+        let (mut params, key) = (rcgen::CertificateParams::new([host.to_owned()]).ok()?, rcgen::KeyPair::generate().ok()?);
+        params.custom_extensions = vec![rcgen::CustomExtension::new_acme_identifier(digest(&SHA256, answer.as_bytes()).as_ref())];
+        let mut config = self.config(vec![params.self_signed(&key).ok()?.into()], PrivateKeyDer::Pkcs8(key.serialize_der().into()))?;
+        config.alpn_protocols = vec![ACME.into()];
+        Some(config.into())
+    }
+
+    fn config(&self, chain: Vec<CertificateDer<'static>>, key: PrivateKeyDer<'static>) -> Option<ServerConfig> {
+        let (key, mut config) = (self.usual.crypto_provider().key_provider.load_private_key(key).ok()?, self.usual.clone());
+        config.cert_resolver = Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key)));
+        Some(config)
+    }
+}
+
+/// The handshake; none when no request is to follow. A client that names no host means the address that it called.
+pub(crate) async fn accept(router: &Router, stream: TcpStream) -> io::Result<Option<TlsStream<TcpStream>>> {
+    let mut start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+    let is_authority = start.client_hello().alpn().is_some_and(|offered| offered.eq([ACME]));
+    let host = match start.client_hello().server_name() {
+        Some(name) => name.trim_end_matches('.').to_ascii_lowercase(),
+        None => start.io.local_addr()?.ip().to_canonical().to_string(),
+    };
+    let proof = || router.certificates.proof(&host, router.table.load().all.challenges.get(&host)?);
+    match if is_authority { proof() } else { router.certificates.find(&host) } {
+        Some(config) => Ok(Some(start.into_stream(config).await?).filter(|_| !is_authority)),
+        None => start.io.write_all(&UNKNOWN_NAME).await.map(|()| None),
+    }
+}

@@ -1,0 +1,136 @@
+//! A connection that is no HTTP any more: bytes go both ways until either side ends. It counts as an open request.
+//!
+//! When its replica is to stop, a WebSocket is told "service restart" between two messages, and if possible when nothing is unanswered. All that the
+//! client still sends reaches the replica.
+
+use std::io;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader, copy, sink, split};
+use tokio::time::{Instant, sleep_until, timeout};
+use tokio_util::io::InspectReader;
+
+use crate::book::Note;
+use crate::replica::Open;
+
+/// A frame that closes with the code 1012.
+const RESTART: [u8; 4] = [0x88, 2, 0x03, 0xf4];
+/// How long one side may go on when the other has ended.
+const LINGER: Duration = Duration::from_secs(30);
+
+/// Joins client and replica as soon as both have changed over.
+pub(crate) async fn join([client, replica]: [OnUpgrade; 2], is_websocket: bool, open: Open, mut note: Note) {
+    let Ok((client, replica)) = tokio::try_join!(client, replica) else { return };
+    let [(from_client, mut to_client), (from_replica, mut to_replica)] = [client, replica].map(|side| split(TokioIo::new(side)));
+    let is_asked = AtomicBool::new(false);
+    let mut up = pin!(async {
+        copy(&mut InspectReader::new(from_client, |_| is_asked.store(true, Ordering::Relaxed)), &mut to_replica).await?;
+        to_replica.shutdown().await
+    });
+    let mut down = pin!(async {
+        let mut from_replica = InspectReader::new(from_replica, |bytes| note.sent(bytes.len()));
+        if is_websocket {
+            messages(from_replica, &mut to_client, &open, &is_asked).await?;
+        } else {
+            copy(&mut from_replica, &mut to_client).await?;
+        }
+        to_client.shutdown().await
+    });
+    // However it ends, there is nobody left to tell.
+    tokio::select! {
+        ended = &mut up => if ended.is_ok() { drop(timeout(LINGER, down).await) },
+        ended = &mut down => if ended.is_ok() { drop(timeout(LINGER, up).await) },
+    }
+}
+
+/// Passes on what a replica says until it ends, or is to stop.
+async fn messages(from: impl AsyncRead + Unpin, to: &mut (impl AsyncWrite + Unpin), open: &Open, is_asked: &AtomicBool) -> io::Result<()> {
+    let (mut from, mut frames, mut closing_time) = (BufReader::new(from), Frames::default(), pin!(open.0.closing_time()));
+    let mut latest: Option<Instant> = None;
+    while !(frames.is_between() && latest.is_some_and(|latest| latest <= Instant::now() || !is_asked.load(Ordering::Relaxed))) {
+        tokio::select! {
+            bytes = from.fill_buf() => {
+                let bytes = bytes?;
+                let count = frames.follow(bytes, latest.is_some());
+                if count == 0 {
+                    return Ok(());
+                }
+                is_asked.store(false, Ordering::Relaxed);
+                to.write_all(&bytes[..count]).await?;
+                to.flush().await?;
+                from.consume(count);
+            }
+            grace = &mut closing_time, if latest.is_none() => latest = Some(Instant::now() + grace),
+            () = sleep_until(latest.unwrap_or_else(Instant::now)), if latest.is_some() && frames.is_between() => {}
+        }
+    }
+    to.write_all(&RESTART).await?;
+    to.flush().await?;
+    timeout(LINGER, copy(&mut from, &mut sink())).await?.map(drop)
+}
+
+/// Where a server's side of a WebSocket is (RFC 6455, 5.2).
+#[derive(Default)]
+struct Frames {
+    head: Vec<u8>,
+    /// Bytes that are left of a frame.
+    left: usize,
+    is_in_message: bool,
+}
+
+impl Frames {
+    fn is_between(&self) -> bool {
+        self.head.is_empty() && self.left == 0 && !self.is_in_message
+    }
+
+    /// Says how many of the bytes it has followed: all, unless it `stops` at the end of a message.
+    fn follow(&mut self, bytes: &[u8], stops: bool) -> usize {
+        let mut done = 0;
+        while done < bytes.len() && !(stops && done > 0 && self.is_between()) {
+            let skipped = self.left.min(bytes.len() - done);
+            self.left -= skipped;
+            if skipped == 0 {
+                self.take_head(bytes[done]);
+            }
+            done += skipped.max(1);
+        }
+        done
+    }
+
+    fn take_head(&mut self, byte: u8) {
+        self.head.push(byte);
+        let length = match &self.head[1..] {
+            [0..126] => &self.head[1..],
+            [126, _, _] | [_, _, _, _, _, _, _, _, _] => &self.head[2..],
+            _ => return,
+        };
+        self.left = length.iter().fold(0, |length, byte| length << 8 | usize::from(*byte));
+        // A ping may come in the middle of a message.
+        let (is_last, is_control) = (self.head[0] & 0x80 != 0, self.head[0] & 0x08 != 0);
+        self.is_in_message = if is_control { self.is_in_message } else { !is_last };
+        self.head.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_message_ends_where_its_last_frame_does(piece in 1..400_usize) {
+            let message = [&[0x01, 126, 1, 0][..], &[0x81; 256], &[0x89, 0], &[0x80, 127, 0, 0, 0, 0, 0, 0, 0, 2, 7, 7]].concat();
+            let (two, mut frames, mut done) = (message.repeat(2), Frames::default(), 0);
+            while done == 0 || !frames.is_between() {
+                done += frames.follow(&two[done..two.len().min(done + piece)], true);
+            }
+            prop_assert_eq!(done, message.len());
+        }
+    }
+}

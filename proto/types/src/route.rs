@@ -1,0 +1,314 @@
+//! Routes: which requests of the world lead to a service, on whatever host they come in, and what is done to them on the way.
+//!
+//! A route has one text, `https://HOST/PATH,OPTION,…`, which people write and read and which goes over the wire. Whether a route can be is judged by
+//! `decide::validate`; `cluster-router` carries it out.
+
+mod middleware;
+mod options;
+mod routing;
+mod rule;
+mod traffic;
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::middleware::{Chain, Middleware, Target, addresses};
+pub use self::routing::{ROUTER_LABEL, Routing};
+pub use self::rule::{Matcher, Rule};
+pub use self::traffic::{Answers, RouteTraffic, TIME_BOUNDS};
+use crate::duration;
+
+/// The port of a container that a route leads to when it names none.
+pub const USUAL_PORT: u16 = 80;
+/// The host of a route that takes requests for every name.
+pub const ANY_HOST: &str = "*";
+/// The cookie of `sticky`, unless another is named.
+pub const STICKY_COOKIE: &str = "cluster-replica";
+/// The label in which a compose file's `expose` reaches the managers, for Traefik's labels that name no port.
+pub const EXPOSED_LABEL: &str = "cluster.exposed-port";
+/// The user and group of routers. Neither Debian nor systemd gives this number to anybody.
+pub const ROUTER_USER: u32 = 60_750;
+/// Bytes of a pattern once it is compiled.
+pub const PATTERN_BYTES: usize = 256 << 10;
+/// How long a replica that is to stop may go on answering, unless a route says otherwise.
+const DRAIN: Duration = Duration::from_secs(30);
+
+/// A host and the part of its paths that a service answers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Route {
+    /// Where requests come in.
+    pub scheme: Scheme,
+    /// In small letters. `*.example.com` stands for all hosts with one label more.
+    pub host: String,
+    /// All that is below, by whole segments; `/` is everything.
+    pub path: String,
+    /// What else a request must be like, in the words of a [`Rule`].
+    pub rule: Option<String>,
+    /// Of two routes that take a request, the one with more gets it.
+    pub priority: Option<u32>,
+    /// Whether only other routes come here, for `forward-auth` and `error-page`.
+    pub is_internal: bool,
+    /// Where the containers answer.
+    pub port: u16,
+    /// What they speak there.
+    pub protocol: AppProtocol,
+    /// The cookie that keeps a client at one replica.
+    pub sticky: Option<String>,
+    /// How long a replica may take to begin its answer; zero is for ever.
+    pub timeout: Option<Duration>,
+    /// How long a replica that is to stop may go on answering.
+    pub drain: Option<Duration>,
+    /// Names that certificates are wanted for beside the host.
+    pub certificates: Vec<String>,
+    /// What is done to each request.
+    pub chain: Chain,
+    /// The router in the service's `traefik.*` labels that it was made of.
+    pub label: Option<String>,
+}
+
+/// Where requests come in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Scheme {
+    /// Port 80.
+    Http,
+    /// Port 443.
+    Https,
+}
+
+/// What a container speaks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AppProtocol {
+    /// HTTP/1.1, and HTTP/2 for calls of gRPC.
+    Http,
+    /// HTTP/2 without TLS.
+    H2c,
+    /// HTTP/1.1 within TLS, with any certificate.
+    Https,
+}
+
+/// The words of an enum, both ways.
+macro_rules! words {
+    ($type:ty, $noun:literal: $($variant:ident = $word:literal),+) => {
+        impl $type {
+            /// As it is written.
+            #[must_use]
+            pub fn word(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $word,)+
+                }
+            }
+        }
+
+        impl std::str::FromStr for $type {
+            type Err = String;
+
+            fn from_str(text: &str) -> Result<Self, String> {
+                match text {
+                    $($word => Ok(Self::$variant),)+
+                    _ => Err(format!("`{text}` is no {}: use {}", $noun, [$($word),+].join(" or "))),
+                }
+            }
+        }
+    };
+}
+pub(crate) use words;
+
+words!(Scheme, "scheme": Http = "http", Https = "https");
+words!(AppProtocol, "protocol": Http = "http", H2c = "h2c", Https = "https");
+
+impl Scheme {
+    /// Both.
+    pub const ALL: [Self; 2] = [Self::Http, Self::Https];
+
+    /// Where every host answers.
+    #[must_use]
+    pub fn port(self) -> u16 {
+        match self {
+            Self::Http => 80,
+            Self::Https => 443,
+        }
+    }
+}
+
+impl Route {
+    /// All paths of a host, without options.
+    #[must_use]
+    pub fn new(scheme: Scheme, host: &str) -> Self {
+        Self {
+            scheme,
+            host: host.trim_end_matches('.').to_ascii_lowercase(),
+            path: "/".to_owned(),
+            rule: None,
+            priority: None,
+            is_internal: false,
+            port: USUAL_PORT,
+            protocol: AppProtocol::Http,
+            sticky: None,
+            timeout: None,
+            drain: None,
+            certificates: Vec::new(),
+            chain: Chain::default(),
+            label: None,
+        }
+    }
+
+    /// Its text without options.
+    #[must_use]
+    pub fn url(&self) -> String {
+        format!("{}://{}{}", self.scheme.word(), self.host, self.path.trim_end_matches('/'))
+    }
+
+    /// What tells it from the other routes of its service, in lists and metrics.
+    #[must_use]
+    pub fn name(&self) -> String {
+        self.rule.as_ref().map_or_else(|| self.url(), |rule| format!("{} if {rule}", self.url()))
+    }
+
+    /// Which requests it takes. No two routes have the same.
+    #[must_use]
+    pub fn claim(&self) -> (Scheme, &str, &str, Option<&str>) {
+        (self.scheme, &self.host, &self.path, self.rule.as_deref())
+    }
+
+    /// The names that it needs certificates for.
+    pub fn certified(&self) -> impl Iterator<Item = &str> {
+        let needs = self.scheme == Scheme::Https && !self.is_internal;
+        [&self.host].into_iter().chain(&self.certificates).map(String::as_str).filter(move |name| needs && *name != ANY_HOST)
+    }
+
+    fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
+        match (key, value) {
+            ("port", _) => self.port = value.parse().map_err(|_| format!("`{value}` is no port: use 1 to 65535"))?,
+            ("protocol", _) => self.protocol = value.parse()?,
+            ("rule", _) => self.rule = Some(value.to_owned()),
+            ("priority", _) => self.priority = Some(value.parse().map_err(|_| format!("`{value}` is no priority: use a number"))?),
+            ("internal", "") => self.is_internal = true,
+            ("sticky", "") => self.sticky = Some(STICKY_COOKIE.to_owned()),
+            ("sticky", _) => self.sticky = Some(value.to_owned()),
+            ("timeout", _) => self.timeout = Some(duration::parse(value)?),
+            ("drain", _) => self.drain = Some(duration::parse(value)?),
+            ("certificate", _) => self.certificates.push(value.to_ascii_lowercase()),
+            ("label", _) => self.label = Some(value.to_owned()),
+            ("strip", "") => self.chain.0.push(Middleware::Strip(vec![self.path.clone()])),
+            _ => self.chain.0.push(Middleware::read(key, value)?),
+        }
+        Ok(())
+    }
+
+    fn options(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let seconds = |time: Duration| format!("{}s", time.as_secs_f64());
+        let single = [
+            ("port", (self.port != USUAL_PORT).then(|| self.port.to_string())),
+            ("protocol", (self.protocol != AppProtocol::Http).then(|| self.protocol.word().to_owned())),
+            ("rule", self.rule.clone()),
+            ("priority", self.priority.map(|priority| priority.to_string())),
+            ("internal", self.is_internal.then(String::new)),
+            ("sticky", self.sticky.clone()),
+            ("timeout", self.timeout.map(seconds)),
+            ("drain", self.drain.map(seconds)),
+            ("label", self.label.clone()),
+        ];
+        let certificates = self.certificates.iter().map(|name| ("certificate", name.clone()));
+        single
+            .into_iter()
+            .filter_map(|(key, value)| Some((key, value?)))
+            .chain(certificates)
+            .chain(self.chain.0.iter().map(Middleware::written))
+    }
+}
+
+/// How long a replica with these routes may go on answering when it is to stop.
+#[must_use]
+pub fn drain_limit(routes: &[Route]) -> Duration {
+    routes.iter().filter_map(|route| route.drain).max().unwrap_or(DRAIN)
+}
+
+/// The wildcard that stands for a host too.
+#[must_use]
+pub fn wildcard_of(host: &str) -> Option<String> {
+    host.split_once('.').map(|(_, rest)| format!("*.{rest}"))
+}
+
+/// Whether a name, which may be a wildcard, stands for a host.
+#[must_use]
+pub fn covers(name: &str, host: &str) -> bool {
+    name == host || name.strip_prefix("*.").is_some_and(|rest| host.split_once('.').is_some_and(|(_, theirs)| theirs == rest))
+}
+
+impl fmt::Display for Route {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.url())?;
+        self.options().try_for_each(|option| write!(f, ",{}", options::write(option)))
+    }
+}
+
+impl FromStr for Route {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (url, rest) = text.split_once(',').unwrap_or((text, ""));
+        let (scheme, place) = url.trim().split_once("://").ok_or_else(|| format!("a route begins with its scheme: write https://{url}"))?;
+        let (host, path) = place.split_once('/').unwrap_or((place, ""));
+        if let Some((host, port)) = host.split_once(':') {
+            return Err(format!("hosts answer on ports 80 and 443; for the port of the containers write {scheme}://{host},port={port}"));
+        }
+        let mut route = Self { path: format!("/{}", path.trim_end_matches('/')), ..Self::new(scheme.parse()?, host) };
+        options::read(rest)?.iter().try_for_each(|(key, value)| route.set(key, value))?;
+        Ok(route)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const ALL: &str = "https://*.shop.example/api,port=8080,protocol=h2c,rule=\"Header(`a`, `b`)\",priority=7,internal,sticky=id,timeout=0s,\
+        drain=0.5s,label=web,certificate=shop.example,to-https=permanent,redirect=^/a /b,rewrite=^/a(.*) /b$1,strip=/a /b,prefix=/c,\
+        basic-auth=ann:{SHA}x,forward-auth=http://auth:9091/verify?a=b remote-user,allow=10.0.0.0/8 ::1/128,deny=1.2.3.4/32,\
+        request-header=a:,response-header=\"b: \"\"c\"\", d\",max-body=1024,compress,error-page=http://pages/{status}.html 404 500-599,use=staff";
+
+    #[test]
+    fn a_route_is_written_as_it_is_read() {
+        for (text, same) in [
+            ("http://Shop.example./", "http://shop.example"),
+            ("https://shop.example/Api/, strip, port=80", "https://shop.example/Api,strip=/Api"),
+            ("http://a,sticky,max-body=1k,allow=1.2.3.4", "http://a,sticky=cluster-replica,max-body=1024,allow=1.2.3.4/32"),
+            (ALL, ALL),
+        ] {
+            let route: Route = text.parse().unwrap();
+            assert_eq!((route.to_string().as_str(), route.to_string().parse()), (same, Ok(route)));
+        }
+    }
+
+    #[test]
+    fn what_is_no_route_is_told_how_to_be_one() {
+        for (text, why) in [
+            ("shop.example", "write https://shop.example"),
+            ("ftp://shop.example", "http or https"),
+            ("http://shop.example:8080", "http://shop.example,port=8080"),
+            ("http://shop.example,port=x", "no port"),
+            ("http://shop.example,gzip", "compress"),
+            ("http://shop.example,allow", "allow=ADDRESS"),
+            ("http://shop.example,rule=\"a", "quote"),
+        ] {
+            assert!(text.parse::<Route>().unwrap_err().contains(why), "{text}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_header_may_hold_anything(value in "[!-~]([ -~]{0,12}[!-~])?") {
+            let chain = Chain(vec![Middleware::ResponseHeader("a".to_owned(), value), Middleware::Compress]);
+            let route = Route { chain, ..Route::new(Scheme::Http, "a") };
+            prop_assert_eq!(route.to_string().parse(), Ok(route));
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! What is done to a request on its way to a service, and to the answer: the options of a route whose order matters.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::str::FromStr;
+
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+
+use super::{Scheme, options};
+use crate::bytes::parse_bytes;
+
+/// How each is written.
+const FORMS: [&str; 16] = [
+    "allow=ADDRESS…",
+    "basic-auth=USER:HASH…",
+    "compress",
+    "deny=ADDRESS…",
+    "error-page=URL STATUS…",
+    "forward-auth=URL [HEADER…]",
+    "max-body=SIZE",
+    "prefix=PATH",
+    "redirect=[PATTERN] URL",
+    "redirect-permanent=[PATTERN] URL",
+    "request-header=NAME: VALUE",
+    "response-header=NAME: VALUE",
+    "rewrite=PATTERN PATH",
+    "strip=PATH…",
+    "to-https",
+    "use=NAME",
+];
+/// The pattern of a redirect that names none.
+const EVERYTHING: &str = "^.*";
+
+/// Middlewares in the order in which a request meets them.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Chain(pub Vec<Middleware>);
+
+/// One thing that is done.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub enum Middleware {
+    /// A request without TLS is sent to the same address with it.
+    ToHttps {
+        /// Whether clients may remember that.
+        is_permanent: bool,
+    },
+    /// A client is sent elsewhere.
+    Redirect {
+        /// What the whole address must be like.
+        pattern: String,
+        /// What takes the place of that; `$1` is its first group.
+        to: String,
+        /// Whether clients may remember it.
+        is_permanent: bool,
+    },
+    /// A pattern in the path, and what takes its place.
+    Rewrite(String, String),
+    /// The first of these that the path begins with is taken away.
+    Strip(Vec<String>),
+    /// This is put before the path.
+    Prefix(String),
+    /// Only these get in: lines as `htpasswd` writes them.
+    BasicAuth(Vec<String>),
+    /// Another service says who gets in, and these headers of its answer go on with the request.
+    ForwardAuth(Target, Vec<String>),
+    /// Only clients with these addresses get in.
+    Allow(Vec<IpNet>),
+    /// Clients with these addresses do not.
+    Deny(Vec<IpNet>),
+    /// A header of the request is set; to nothing, it is taken away.
+    RequestHeader(String, String),
+    /// The same of the answer.
+    ResponseHeader(String, String),
+    /// Most bytes of a request's body.
+    MaxBody(u64),
+    /// Answers are packed for clients that take that.
+    Compress,
+    /// Answers with a status from … to get their body from another service.
+    ErrorPage(Target, Vec<(u16, u16)>),
+    /// The chain that has this name in the whole cluster.
+    Use(String),
+}
+
+/// A page of another service that has a route, named by the service or by the route's host.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Target {
+    /// Of the route.
+    pub scheme: Scheme,
+    /// The service's name or alias, or the host of its route.
+    pub host: String,
+    /// Of its containers; that of its route when absent.
+    pub port: Option<u16>,
+    /// With its query.
+    pub path: String,
+}
+
+impl Middleware {
+    /// From the key and the value of an option.
+    ///
+    /// # Errors
+    /// How it is written.
+    pub fn read(key: &str, value: &str) -> Result<Self, String> {
+        let words: Vec<String> = value.split_whitespace().map(ToOwned::to_owned).collect();
+        let redirect = |pattern: &str, to: &str| Self::Redirect { pattern: pattern.into(), to: to.into(), is_permanent: key != "redirect" };
+        let header =
+            || value.split_once(':').map(|(name, value)| (name.trim().to_owned(), value.trim().to_owned())).ok_or_else(|| form(key));
+        Ok(match (key, words.as_slice()) {
+            ("to-https", _) if ["", "permanent"].contains(&value) => Self::ToHttps { is_permanent: !value.is_empty() },
+            ("redirect" | "redirect-permanent", [to]) => redirect(EVERYTHING, to),
+            ("redirect" | "redirect-permanent", [pattern, to]) => redirect(pattern, to),
+            ("rewrite", [pattern, to]) => Self::Rewrite(pattern.clone(), to.clone()),
+            ("strip", [_, ..]) => Self::Strip(words),
+            ("prefix", [path]) => Self::Prefix(path.clone()),
+            ("basic-auth", [_, ..]) => Self::BasicAuth(words),
+            ("forward-auth", [url, headers @ ..]) => Self::ForwardAuth(url.parse()?, headers.to_vec()),
+            ("allow", [_, ..]) => Self::Allow(addresses(&words)?),
+            ("deny", [_, ..]) => Self::Deny(addresses(&words)?),
+            ("request-header", _) => header().map(|(name, value)| Self::RequestHeader(name, value))?,
+            ("response-header", _) => header().map(|(name, value)| Self::ResponseHeader(name, value))?,
+            ("max-body", [size]) => Self::MaxBody(parse_bytes(size)?),
+            ("compress", []) => Self::Compress,
+            ("error-page", [url, _, ..]) => {
+                Self::ErrorPage(url.parse()?, words[1..].iter().map(|word| statuses(word)).collect::<Result<_, _>>()?)
+            }
+            ("use", [name]) => Self::Use(name.clone()),
+            _ => return Err(form(key)),
+        })
+    }
+
+    /// The other service that it asks.
+    #[must_use]
+    pub fn target(&self) -> Option<&Target> {
+        if let Self::ForwardAuth(target, _) | Self::ErrorPage(target, _) = self { Some(target) } else { None }
+    }
+
+    pub(super) fn written(&self) -> (&'static str, String) {
+        let range = |(from, to): &(u16, u16)| if from == to { from.to_string() } else { format!("{from}-{to}") };
+        let (key, value) = match self {
+            Self::ToHttps { is_permanent } => ("to-https", if *is_permanent { "permanent" } else { "" }.to_owned()),
+            Self::Redirect { pattern, to, is_permanent } => {
+                (if *is_permanent { "redirect-permanent" } else { "redirect" }, format!("{pattern} {to}"))
+            }
+            Self::Rewrite(pattern, to) => ("rewrite", format!("{pattern} {to}")),
+            Self::Strip(paths) => ("strip", spaced(paths)),
+            Self::Prefix(path) => ("prefix", path.clone()),
+            Self::BasicAuth(users) => ("basic-auth", spaced(users)),
+            Self::ForwardAuth(target, headers) => ("forward-auth", format!("{target} {}", spaced(headers))),
+            Self::Allow(addresses) => ("allow", spaced(addresses)),
+            Self::Deny(addresses) => ("deny", spaced(addresses)),
+            Self::RequestHeader(name, value) => ("request-header", format!("{name}: {value}")),
+            Self::ResponseHeader(name, value) => ("response-header", format!("{name}: {value}")),
+            Self::MaxBody(bytes) => ("max-body", bytes.to_string()),
+            Self::Compress => ("compress", String::new()),
+            Self::ErrorPage(target, statuses) => ("error-page", format!("{target} {}", spaced(statuses.iter().map(range)))),
+            Self::Use(name) => ("use", name.clone()),
+        };
+        (key, value.trim_end().to_owned())
+    }
+}
+
+/// Single addresses and subnets, of both kinds.
+///
+/// # Errors
+/// Which word is neither.
+pub fn addresses(words: &[String]) -> Result<Vec<IpNet>, String> {
+    let read = |word: &String| {
+        let single = word.parse::<IpAddr>().map(IpNet::from);
+        word.parse().or(single).map_err(|_| format!("`{word}` is no address: write it like 192.0.2.7 or 10.0.0.0/8"))
+    };
+    words.iter().map(read).collect()
+}
+
+fn statuses(word: &str) -> Result<(u16, u16), String> {
+    let (from, to) = word.split_once('-').unwrap_or((word, word));
+    let range = from.parse().ok().zip(to.parse().ok()).filter(|(from, to)| 400 <= *from && from <= to && *to < 600);
+    range.ok_or_else(|| format!("`{word}` is no status of an error: write it like 404 or 500-599"))
+}
+
+fn spaced<T: ToString>(words: impl IntoIterator<Item = T>) -> String {
+    words.into_iter().map(|word| word.to_string()).collect::<Vec<_>>().join(" ")
+}
+
+fn form(key: &str) -> String {
+    let keys = FORMS.map(|form| form.split_once('=').map_or(form, |(key, _)| key));
+    match keys.iter().position(|known| *known == key) {
+        Some(place) => format!("write {}", FORMS[place]),
+        None => format!(
+            "`{key}` is no option: there are {}; and for a route itself port, protocol, sticky, timeout, drain, certificate, rule, priority, internal",
+            keys.join(", ")
+        ),
+    }
+}
+
+impl Chain {
+    /// The named chains that it uses.
+    pub fn uses(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().filter_map(|middleware| if let Middleware::Use(name) = middleware { Some(name.as_str()) } else { None })
+    }
+}
+
+impl fmt::Display for Chain {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.iter().map(|middleware| options::write(middleware.written())).collect::<Vec<_>>().join(","))
+    }
+}
+
+impl FromStr for Chain {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        options::read(text)?.iter().map(|(key, value)| Middleware::read(key, value)).collect::<Result<_, _>>().map(Self)
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let port = self.port.map(|port| format!(":{port}")).unwrap_or_default();
+        write!(f, "{}://{}{port}{}", self.scheme.word(), self.host, self.path)
+    }
+}
+
+impl FromStr for Target {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let wrong = || format!("`{text}` is no page of a service: write http://SERVICE:PORT/PATH");
+        let (scheme, rest) = text.split_once("://").ok_or_else(wrong)?;
+        let (place, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let (host, port) = place.split_once(':').map_or((place, None), |(host, port)| (host, Some(port)));
+        let port = port.map(str::parse).transpose().map_err(|_| wrong())?;
+        Ok(Self { scheme: scheme.parse()?, host: host.to_ascii_lowercase(), port, path: format!("/{path}") })
+    }
+}

@@ -1,0 +1,30 @@
+//! Lists such as `port=8080,compress`. A value with a comma stands in double quotes, and a quote in there is written twice, as in docker's `--mount`.
+
+/// Keys and values in their order. A key alone has the empty value.
+pub(super) fn read(text: &str) -> Result<Vec<(String, String)>, String> {
+    let (mut fields, mut field, mut is_quoted) = (Vec::new(), String::new(), false);
+    let mut characters = text.chars().peekable();
+    while let Some(character) = characters.next() {
+        match character {
+            '"' if is_quoted && characters.next_if_eq(&'"').is_some() => field.push('"'),
+            '"' => is_quoted = !is_quoted,
+            ',' if !is_quoted => fields.push(std::mem::take(&mut field)),
+            other => field.push(other),
+        }
+    }
+    if is_quoted {
+        return Err("a quote is not closed".to_owned());
+    }
+    fields.push(field);
+    let pairs = fields.iter().filter(|field| !field.trim().is_empty()).map(|field| field.split_once('=').unwrap_or((field, "")));
+    Ok(pairs.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned())).collect())
+}
+
+/// One of them, as it is read.
+pub(super) fn write((key, value): (&str, String)) -> String {
+    match value.as_str() {
+        "" => key.to_owned(),
+        _ if value.contains([',', '"']) => format!("{key}=\"{}\"", value.replace('"', "\"\"")),
+        _ => format!("{key}={value}"),
+    }
+}

@@ -1,0 +1,256 @@
+//! Clients of every kind for the program `site`, through each address of a name: `visitors NAME ROOT_CERTIFICATE PAUSE_MS ADDRESS…`.
+//!
+//! For each line of its input it prints what was answered and what was lost, as JSON; it ends with its input. Nothing is tried twice but what
+//! the protocol says was not begun. An address that takes no connection gets no request, as with a browser; that is counted too.
+
+#![expect(clippy::print_stdout, reason = "the counts are its result")]
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use bytes::Bytes;
+use futures::{SinkExt as _, StreamExt as _, TryStreamExt as _, stream};
+use http::{Request, Response};
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::body::{Frame, Incoming};
+use hyper::client::conn::{http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::net::TcpStream;
+use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsConnector;
+use tokio_tungstenite::tungstenite::Message;
+use tonic::body::Body;
+use tonic_prost::ProstCodec;
+
+/// Each kind, with the milliseconds that it rests beside the pause that is asked for.
+const KINDS: [(&str, u64); 9] = [
+    ("get", 0),
+    ("post", 0),
+    ("get-h2", 0),
+    ("post-h2", 0),
+    ("post-new", 50),
+    ("upload", 0),
+    ("events", 0),
+    ("websocket", 50),
+    ("grpc", 20),
+];
+/// What takes so long is lost.
+const PATIENCE: Duration = Duration::from_secs(45);
+
+type Tls = tokio_rustls::client::TlsStream<TcpStream>;
+
+#[derive(Default)]
+struct Counts {
+    answered: BTreeMap<&'static str, u64>,
+    lost: Vec<Value>,
+    /// When each client last got an answer, by its address and kind.
+    served: BTreeMap<String, BTreeMap<&'static str, u128>>,
+}
+
+/// One client.
+struct Visitor {
+    kind: &'static str,
+    name: String,
+    address: String,
+    pause: Duration,
+    tls: TlsConnector,
+    counts: Arc<Mutex<Counts>>,
+    /// When it began what it does now, in milliseconds since 1970.
+    asked: u128,
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<()> {
+    let arguments: Vec<String> = std::env::args().collect();
+    let [_, name, root, pause, addresses @ ..] = &arguments[..] else { bail!("visitors NAME ROOT_CERTIFICATE PAUSE_MS ADDRESS…") };
+    let (mut roots, counts) = (rustls::RootCertStore::empty(), Arc::<Mutex<Counts>>::default());
+    roots.add(CertificateDer::from_pem_file(root)?)?;
+    for (address, (kind, rest)) in addresses.iter().flat_map(|address| KINDS.map(|kind| (address.clone(), kind))) {
+        let mut config = rustls::ClientConfig::builder().with_root_certificates(roots.clone()).with_no_client_auth();
+        config.alpn_protocols = vec![if kind.ends_with("h2") || kind == "grpc" { "h2" } else { "http/1.1" }.into()];
+        // Each connection sees the certificate of its time.
+        config.resumption = rustls::client::Resumption::disabled();
+        let (tls, pause) = (Arc::new(config).into(), Duration::from_millis(pause.parse::<u64>()? + rest));
+        tokio::spawn(Visitor { kind, name: name.clone(), address, pause, tls, counts: Arc::clone(&counts), asked: 0 }.run());
+    }
+    let mut lines = BufReader::new(tokio::io::stdin()).lines();
+    while lines.next_line().await?.is_some() {
+        let counts = counts.lock().await;
+        let oldest: BTreeMap<_, _> = counts.served.iter().map(|(address, kinds)| (address, kinds.values().min())).collect();
+        println!("{}", json!({ "answered": counts.answered, "oldest_ms": oldest, "lost": counts.lost }));
+    }
+    Ok(())
+}
+
+impl Visitor {
+    async fn run(mut self) {
+        loop {
+            self.asked = now();
+            let (kind, error) = match soon(TcpStream::connect((self.address.as_str(), 443))).await {
+                Err(error) => ("connect", error),
+                Ok(stream) => match self.visit(stream).await {
+                    Ok(()) => continue,
+                    Err(error) => (self.kind, error),
+                },
+            };
+            let lost =
+                json!({ "kind": kind, "address": self.address, "asked_ms": self.asked, "ended_ms": now(), "error": format!("{error:#}") });
+            self.counts.lock().await.lost.push(lost);
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    /// All that goes over one connection.
+    async fn visit(&mut self, stream: TcpStream) -> Result<()> {
+        stream.set_nodelay(true)?;
+        let stream = soon(self.tls.connect(self.name.clone().try_into()?, stream)).await?;
+        match self.kind {
+            "websocket" => self.chat(stream).await,
+            "get-h2" | "post-h2" | "grpc" => self.speak_two(stream).await,
+            _ => self.speak_one(stream).await,
+        }
+    }
+
+    async fn speak_one(&mut self, stream: Tls) -> Result<()> {
+        let (mut sender, driver) = http1::handshake(TokioIo::new(stream)).await?;
+        tokio::spawn(driver);
+        loop {
+            sender.ready().await.context("the connection was closed without a word")?;
+            let (request, bytes) = self.request()?;
+            let answer = soon(sender.send_request(request)).await?;
+            let is_last = self.kind == "post-new" || answer.headers().get("connection").is_some_and(|said| said == "close");
+            if self.kind == "events" {
+                self.listen(answer).await?
+            } else {
+                check(answer, bytes).await?
+            }
+            self.done(self.kind).await;
+            if is_last {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn speak_two(&mut self, stream: Tls) -> Result<()> {
+        let (mut sender, driver) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
+        tokio::spawn(driver);
+        while !sender.is_closed() {
+            let (request, bytes) = self.request()?;
+            let asked = match self.kind {
+                "grpc" => soon(call(sender.clone(), request.uri().clone())).await,
+                _ => async { check(soon(sender.send_request(request)).await?, bytes).await }.await,
+            };
+            match asked {
+                Err(error) if is_unbegun(&error) => break,
+                asked => asked?,
+            }
+            self.done(self.kind).await;
+        }
+        Ok(())
+    }
+
+    fn request(&self) -> Result<(Request<Body>, usize)> {
+        let piece = async |_| {
+            sleep(Duration::from_millis(100)).await;
+            Ok::<_, Infallible>(Frame::data(Bytes::from_static(&[7; 1 << 17])))
+        };
+        let (method, path, body, bytes) = match self.kind {
+            "upload" => ("POST", "/", Body::new(StreamBody::new(stream::iter(0..10).then(piece))), 10 << 17),
+            "post" | "post-h2" | "post-new" => ("POST", "/", Body::new("an order".to_owned()), 8),
+            "events" => ("GET", "/events", Body::empty(), 0),
+            _ => ("GET", "/", Body::empty(), 0),
+        };
+        Ok((Request::builder().method(method).uri(format!("https://{}{path}", self.name)).header("host", &self.name).body(body)?, bytes))
+    }
+
+    /// A stream may end, but only in order and after a whole event.
+    async fn listen(&mut self, answer: Response<Incoming>) -> Result<()> {
+        let (mut pieces, mut text, mut number) = (answer.into_data_stream(), String::new(), 0);
+        while let Some(piece) = soon(pieces.try_next()).await? {
+            text += str::from_utf8(&piece)?;
+            while let Some(rest) = text.strip_prefix(&format!("data: {number}\n\n")) {
+                (text, number) = (rest.to_owned(), number + 1);
+                self.count("(events within)").await;
+            }
+        }
+        ensure!(text.is_empty(), "it ends with {text:.80}");
+        Ok(())
+    }
+
+    /// So may a WebSocket, with the word that says to come again.
+    async fn chat(&mut self, stream: Tls) -> Result<()> {
+        let (mut socket, _) = soon(tokio_tungstenite::client_async(format!("wss://{}/socket", self.name), stream)).await?;
+        loop {
+            let said = Message::text(self.asked.to_string());
+            socket.send(said.clone()).await?;
+            match soon(socket.try_next()).await? {
+                Some(heard) if heard == said => self.done("(messages within)").await,
+                Some(Message::Close(Some(frame))) if u16::from(frame.code) == 1012 => break,
+                other => bail!("{other:?}"),
+            }
+        }
+        let _ = socket.flush().await;
+        self.count(self.kind).await;
+        Ok(())
+    }
+
+    async fn done(&mut self, what: &'static str) {
+        if self.pause.is_zero() {
+            tokio::task::yield_now().await
+        } else {
+            sleep(self.pause).await
+        }
+        self.count(what).await;
+    }
+
+    async fn count(&mut self, what: &'static str) {
+        let mut counts = self.counts.lock().await;
+        *counts.answered.entry(what).or_default() += 1;
+        self.asked = now();
+        counts.served.entry(self.address.clone()).or_default().insert(self.kind, self.asked);
+    }
+}
+
+async fn check(answer: Response<Incoming>, bytes: usize) -> Result<()> {
+    let (status, text) = (answer.status(), soon(answer.collect()).await?.to_bytes());
+    ensure!(status == 200 && text.starts_with(format!("{bytes} bytes").as_bytes()), "{status} {text:?}");
+    Ok(())
+}
+
+/// A stream both ways, in which each word waits for the echo of the one before, and whose status comes in its trailers.
+async fn call(mut sender: http2::SendRequest<Body>, origin: http::Uri) -> Result<()> {
+    let mut client = tonic::client::Grpc::with_origin(tower::service_fn(move |request| sender.send_request(request)), origin);
+    let (say, words) = futures::channel::mpsc::unbounded();
+    let mut echoes =
+        client.streaming(tonic::Request::new(words), "/site/Echo".parse()?, ProstCodec::<String, String>::default()).await?.into_inner();
+    for word in ["one", "two"] {
+        say.unbounded_send(word.to_owned())?;
+        ensure!(echoes.message().await?.as_deref() == Some(word), "no echo");
+    }
+    say.unbounded_send("no".to_owned())?;
+    let end = echoes.message().await;
+    ensure!(end.as_ref().is_err_and(|status| status.code() == tonic::Code::NotFound), "{end:?}");
+    Ok(())
+}
+
+/// A request behind a server's GOAWAY (RFC 9113, 8.7).
+fn is_unbegun(error: &anyhow::Error) -> bool {
+    let is_goodbye = |said: &h2::Error| said.is_go_away() && said.reason() == Some(h2::Reason::NO_ERROR);
+    error.chain().any(|cause| cause.downcast_ref().is_some_and(is_goodbye) || cause.downcast_ref().is_some_and(hyper::Error::is_canceled))
+}
+
+async fn soon<T, E: Into<anyhow::Error>>(work: impl Future<Output = Result<T, E>>) -> Result<T> {
+    timeout(PATIENCE, work).await?.map_err(Into::into)
+}
+
+fn now() -> u128 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()
+}

@@ -1,0 +1,105 @@
+//! Certificates from a real authority: one order for all hosts, whatever happens meanwhile.
+
+use std::collections::BTreeSet;
+
+use cluster_lab::Lab;
+use cluster_lab::world::WORLD;
+
+const QUARTER: u32 = 90 * 86_400;
+
+/// Waits until `why` has these words.
+fn until_why(lab: &Lab, name: &str, words: &str) {
+    lab.until(&format!("why {name} says: {words}"), || lab.ask("m1", &["why", name]).out.contains(words).then_some(()));
+}
+
+fn serial(lab: &Lab, host: &str, name: &str) -> String {
+    lab.shell(WORLD, &format!("openssl s_client -connect {}:443 -servername {name} | openssl x509 -noout -serial", lab.ip(host))).out
+}
+
+#[test]
+fn the_next_leader_goes_on_with_the_order_and_a_new_host_answers_for_it() {
+    const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
+    const ALL: [&str; 5] = ["m1", "m2", "m3", "w1", "w2"];
+    let mut lab = Lab::in_the_world(&MANAGERS, &["w1"], &["w2"]);
+    lab.start("w2");
+    lab.certify("m1", QUARTER, &[]);
+    lab.name("shop.test", &ALL[..4]);
+    lab.must("m1", &["service", "create", "--name", "web", "--route", "http://plain.test", "site"]);
+    lab.until_served(&ALL[..4], "http://plain.test");
+    // The order waits for a host whose router takes no view.
+    lab.shell("w1", &format!("kill -STOP {}", lab.routers("w1")[0]));
+    lab.must("m1", &["service", "update", "--detach", "--route-add", "https://shop.test", "web"]);
+    lab.until("the order is in the log", || lab.list("m1", &["certificate", "ls"]).iter().any(|it| it["Ordered"] == true).then_some(()));
+    let leader = lab.leader(&MANAGERS);
+    lab.kill_daemon(&leader, "KILL");
+    assert_eq!(lab.orders(), [1, 0]);
+    lab.start(&leader);
+    lab.join(&lab.leader(&MANAGERS), "worker", &["w2"]);
+    lab.until_served(&["w2"], "http://plain.test");
+    lab.name("shop.test", &["w2", "w1", "m3", "m2", "m1"]);
+    lab.shell("w1", &format!("kill -CONT {}", lab.routers("w1")[0]));
+    lab.until_served(&ALL, "https://shop.test");
+    assert_eq!((lab.orders(), BTreeSet::from(ALL.map(|host| serial(&lab, host, "shop.test"))).len()), ([1, 1], 1));
+
+    // Without any manager all goes on, also with a new daemon and with a new router.
+    MANAGERS.iter().for_each(|manager| lab.kill_daemon(manager, "KILL"));
+    lab.kill_daemon("w1", "KILL");
+    lab.start("w1");
+    lab.shell("w2", &format!("kill -KILL {}", lab.routers("w2")[0]));
+    for host in ALL {
+        assert_eq!(lab.fetch(host, "--location http://shop.test").out, format!("0 bytes from {}", lab.ip(WORLD)), "{host}");
+    }
+}
+
+#[test]
+fn each_name_is_proved_as_it_can_be_and_a_wrong_one_costs_nothing() {
+    let lab = Lab::in_the_world(&["m1"], &["w1"], &[]);
+    let add = |route| lab.must("m1", &["service", "update", "--route-add", route, "web"]);
+    lab.name("away.test", &["m1", WORLD]);
+    lab.must("m1", &["service", "create", "--name", "web", "--route", "https://typo.test", "--route", "https://away.test", "site"]);
+    until_why(&lab, "typo.test", "Let's Encrypt signs no name like typo.test");
+
+    let nobody = format!("https://{}:1/dir", lab.ip(WORLD));
+    assert!(lab.must("m1", &["certificate", "issuer", "set", &nobody]).err.contains("does not reach it"));
+    until_why(&lab, "web", "DNS has no address for typo.test");
+    until_why(&lab, "web", &format!("away.test leads to {}, which is none of this cluster's hosts", lab.ip(WORLD)));
+    lab.name("shop.test", &["w1"]);
+    add("https://shop.test");
+    add("https://*.wild.test");
+    until_why(&lab, "web", "the authority does not answer");
+
+    // The fallback is asked. It cannot come to port 80, and says no to the first order.
+    lab.shell(WORLD, "nft 'add table ip t; add chain ip t c { type filter hook output priority 0; }; add rule ip t c tcp dport 80 reject'");
+    lab.certify("m1", QUARTER, &["--fallback", "--dns-program", &lab.of_world("dns-hook")]);
+    lab.until_served(&["m1", "w1"], "https://any.wild.test");
+    lab.until_served(&["m1", "w1"], "https://shop.test");
+    assert_eq!(lab.orders(), [3, 2]);
+    assert!(lab.fetch("w1", "https://typo.test").err.contains("unrecognized name"));
+
+    let [chain, key] = ["own.pem", "own.key"].map(|file| lab.of_world(file));
+    lab.shell(
+        WORLD,
+        &format!("openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=own -addext subjectAltName=DNS:typo.test -keyout {key} -out {chain}"),
+    );
+    assert!(lab.ask("m1", &["certificate", "import", &chain, &lab.of_world("server.key")]).err.contains("the key is not that of"));
+    lab.must("m1", &["certificate", "import", &chain, &key]);
+    lab.until_served(&["m1", "w1"], &format!("--cacert {chain} https://typo.test"));
+    let line = std::fs::read_to_string(&key).unwrap().lines().nth(20).unwrap().to_owned();
+    for host in ["m1", "w1"] {
+        assert_eq!(lab.shell(host, &format!("grep -rlsF -D skip -- '{line}' /var/lib/cluster /run")).out, "", "a key lies open on {host}");
+    }
+
+    // A route that comes back finds its certificate.
+    let before = serial(&lab, "w1", "shop.test");
+    lab.must("m1", &["service", "update", "--route-rm", "https://shop.test", "web"]);
+    lab.until("the key has left the host", || serial(&lab, "w1", "shop.test").is_empty().then_some(()));
+    add("https://shop.test");
+    lab.until("it is back", || (serial(&lab, "w1", "shop.test") == before).then_some(()));
+
+    // The authority begins anew, with another root and without our account.
+    lab.until("it has ended", || (lab.shell(WORLD, "kill $(pgrep -x pebble)").code != 0).then_some(()));
+    lab.shell(WORLD, "nft delete table ip t");
+    lab.certify("m1", QUARTER, &[]);
+    lab.must("m1", &["certificate", "renew", "shop.test"]);
+    lab.until_served(&["w1"], "https://shop.test");
+}

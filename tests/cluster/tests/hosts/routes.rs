@@ -1,0 +1,89 @@
+//! Routes as users have them: from a compose file, beside other programs of the host, seen in lists and logs, and with canaries that are judged.
+
+use cluster_lab::Lab;
+use cluster_lab::world::WORLD;
+
+const FILE: &str = "
+name: shop
+services:
+  web:
+    image: site
+    x-route: http://shop.test
+  admin:
+    image: site
+    labels:
+      traefik.http.routers.admin.rule: Host(`shop.test`) && PathPrefix(`/admin`)
+      traefik.http.routers.admin.entrypoints: web
+      traefik.http.routers.admin.middlewares: staff@file,ask
+      traefik.http.middlewares.ask.forwardauth.address: http://web/
+";
+
+#[test]
+fn a_stack_is_served_and_seen_and_leaves_nothing() {
+    let lab = Lab::in_the_world(&["m1"], &["w1"], &[]);
+    let file = lab.of_world("compose.yaml");
+    std::fs::write(&file, FILE).unwrap();
+    let deploy = ["deploy", "--yes", "-f", &file];
+    assert!(lab.ask("m1", &deploy).err.contains("cluster route define staff"));
+    lab.must("m1", &["route", "define", "staff", "basic-auth=ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="]);
+    lab.shell("w1", "busybox httpd -p 80 -h /run/lock");
+    assert!(lab.must("m1", &deploy).err.contains("requests go to port 80"));
+    assert!(lab.ask("m1", &["route", "forget", "staff"]).err.contains("shop-admin"));
+    lab.until("why names the port", || lab.must("m1", &["why", "shop.test"]).out.contains("on w1: port 80 cannot be opened").then_some(()));
+    lab.shell("w1", "kill $(pgrep -x busybox)");
+    lab.until_served(&["m1", "w1"], "http://shop.test");
+
+    assert!(lab.fetch("m1", "http://shop.test/admin").out.contains("password"));
+    assert!(lab.fetch("w1", "--user ann:secret http://shop.test/admin").out.ends_with(&lab.ip(WORLD)));
+    let logged = lab.must("m1", &["logs", "--requests", "--raw", "shop-admin"]).json();
+    assert_eq!(logged.iter().map(|line| &line["status"]).collect::<Vec<_>>(), [401, 200]);
+    assert_eq!(lab.list("m1", &["route", "ls", "--filter", "service=shop-admin"])[0]["Requests"], 2);
+    assert_eq!(lab.list("m1", &["top", "routes", "--filter", "name=shop-admin"])[0]["Revision"], 1);
+    let metrics = lab.shell("w1", "curl --silent --noproxy '*' http://127.0.0.1:9323/metrics").out;
+    assert!(metrics.lines().any(|line| line.contains("shop-admin") && line.ends_with(r#"revision="1",code="2xx"} 1"#)), "{metrics}");
+
+    let router = &lab.routers("w1")[0];
+    let status = lab.shell("w1", &format!("cat /proc/{router}/status; ls -A /proc/{router}/root | wc -l")).out;
+    for line in ["Uid:\t60750\t60750\t60750", "CapPrm:\t0000000000000000", "NoNewPrivs:\t1", "Seccomp:\t2", "\n0\n"] {
+        assert!(status.contains(line), "{line}: {status}");
+    }
+
+    let registry =
+        |user| lab.shell("w1", &format!("setpriv --reuid {user} curl --noproxy '*' --connect-timeout 1 http://127.0.0.1:4750/v2/")).code;
+    assert_eq!([60_751, 60_750].map(registry), [0, 28], "its user reaches nothing of its host");
+
+    // Requests wait while the only replica is replaced.
+    let mut update = lab.spawn("m1", &["service", "update", "--force", "--update-monitor", "1s", "shop-web"]);
+    while update.try_wait().unwrap().is_none() {
+        assert_eq!(lab.fetch("w1", "--data order 'http://shop.test/[1-20]'").out.matches("5 bytes").count(), 20);
+    }
+
+    let is_closed = |host| (lab.routers(host).is_empty() && lab.fetch(host, "http://shop.test").code == 7).then_some(());
+    lab.must("m1", &["node", "update", "--label-add", "cluster.router=off", "w1"]);
+    lab.until("w1 answers no more", || is_closed("w1"));
+    lab.must("m1", &["service", "rm", "shop-web", "shop-admin"]);
+    lab.until("nothing is left", || is_closed("m1"));
+}
+
+#[test]
+fn canaries_are_judged_by_their_answers() {
+    let lab = Lab::in_the_world(&["m1"], &[], &[]);
+    let quick = ["--update-monitor", "0", "--rollback-monitor", "0"];
+    lab.must("m1", &[&["service", "create", "--name", "web", "--replicas", "2", "--route", "http://*"][..], &quick, &["site"]].concat());
+    lab.until_served(&["m1"], "http://shop.test");
+    let update = |variable, judge: &str| lab.ask("m1", &["service", "update", "--env-add", variable, "--canary", "50%", judge, "web"]);
+    let unvisited = update("A=1", "--judge=1s");
+    assert!(unvisited.err.contains("too few requests"), "{}", unvisited.err);
+    lab.must("m1", &["rollout", "promote", "web"]);
+
+    let mut clients =
+        lab.spawn_program(WORLD, "wrk", &["--threads=1", "--connections=4", "--duration=120", &format!("http://{}/", lab.ip("m1"))]);
+    let bad = update("FAIL=1", "--judge=50s");
+    // Three times what this machine needs for enough requests.
+    let rate: f64 = lab.list("m1", &["top", "routes"]).iter().filter_map(|row| row["RequestsPerSecond"].as_f64()).sum();
+    let good = update("A=2", &format!("--judge={:.0}s", (15_000.0 / rate).clamp(2.0, 60.0)));
+    lab.shell(WORLD, "kill $(pgrep -x wrk)");
+    clients.wait().unwrap();
+    assert!(bad.code != 0 && bad.err.contains("the canaries fail more often: in "), "{}", bad.err);
+    assert!(good.code == 0 && good.err.contains("the canaries are as good: in "), "{}", good.err);
+}
