@@ -90,10 +90,15 @@ fn wanted(view: &View, can_have_wildcards: bool) -> BTreeMap<&str, Timestamp> {
         }
     }
     let names = names(view);
+    let issued = |name: &str| view.named_by_name(NamedKind::Certificate, name)?.content.certificate()?.issued.as_ref();
     let own = names.iter().filter_map(|name| {
         let wildcard = wildcard_of(name).filter(|wildcard| wildcard != name).unwrap_or_default();
         let from = imported.get(name).max(imported.get(wildcard.as_str())).copied().unwrap_or_default();
-        (!can_have_wildcards || !names.contains(wildcard.as_str())).then_some((*name, from))
+        // Its own takes the place of an imported one of that name, which other names may need to its end.
+        let shared = issued(name).filter(|issued| issued.renewal.is_none() && issued.names.len() > 1);
+        // One that is served is renewed until the wildcard is really there.
+        let is_covered = can_have_wildcards && names.contains(wildcard.as_str()) && (issued(name).is_none() || issued(&wildcard).is_some());
+        (!is_covered).then_some((*name, shared.map_or(from, |shared| from.max(shared.until))))
     });
     own.collect()
 }
@@ -129,7 +134,7 @@ pub fn issuer(view: &View, certificate: &Certificate, now: Timestamp) -> Issuer 
     let failed = certificate.setback.as_ref().filter(|setback| now.since(setback.since) >= (left / 2).clamp(3 * SHORTEST_PAUSE, DAY));
     let rank = |issuer: &Issuer| {
         let has_order = certificate.order.as_ref().is_some_and(|order| order.directory == issuer.directory);
-        (failed.is_some_and(|setback| setback.directory == issuer.directory), !has_order)
+        (!has_order, failed.is_some_and(|setback| setback.directory == issuer.directory))
     };
     issuers(view).into_iter().min_by_key(rank).unwrap_or_default()
 }
@@ -144,7 +149,8 @@ pub fn proof(name: &str, certificate: &Certificate, issuer: &Issuer) -> Proof {
 pub fn set_back(certificate: &mut Certificate, issuer: &Issuer, (fault, why): (Fault, &str), now: Timestamp) {
     let Setback { since, mut refusals, .. } = certificate.setback.take().unwrap_or(Setback { since: now, ..Setback::default() });
     let mut pause = (now.since(since) / 2).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
-    if fault == Fault::Refused {
+    // An order that comes to nothing for an hour is given up, and counts as a no.
+    if fault == Fault::Refused || (certificate.order.is_some() && now.since(since) > DAY / 24) {
         pause = AFTER_REFUSAL.get(refusals as usize).map_or(DAY, |seconds| Duration::from_secs(*seconds));
         refusals = refusals.saturating_add(1);
         certificate.order = None;

@@ -81,6 +81,11 @@ impl Answer {
         Response::from_parts(parts, Self { source, ..Self::default() })
     }
 
+    /// For HEAD: hyper leaves the body out only with HTTP/1.
+    pub(crate) fn clear(&mut self) {
+        (self.source, self.packer) = (Source::Nothing, None);
+    }
+
     /// For a tunnel, which keeps the request open.
     pub(crate) fn take_open(&mut self) -> Option<Open> {
         if let Source::Passed(passed) = std::mem::take(&mut self.source) { Some(passed.exchange.open) } else { None }

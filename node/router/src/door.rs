@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use cluster_types::Scheme;
 use futures::FutureExt as _;
-use http::{HeaderValue, Request, Response, StatusCode, header};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Version, header};
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
@@ -57,6 +57,8 @@ pub(crate) struct Peer {
 struct Guest {
     router: Arc<Router>,
     peer: Peer,
+    /// Whose places it takes.
+    counts_as: Option<IpAddr>,
     patience: Arc<Patience>,
 }
 
@@ -79,8 +81,9 @@ async fn serve(router: Arc<Router>, stream: TcpStream, mut address: IpAddr, sche
     let greeted = Box::pin(timeout(router.limits.head, greet(&router, stream, &mut address, scheme))).await;
     let Ok(Ok((stream, is_h2, place))) = greeted else { return };
     let (patience, peer) = (Patience::new(is_h2), Peer { address, text: value(&address.to_string()), scheme });
+    let counts_as = place.1;
     let stream = TokioIo::new(Noticed { stream, patience: Arc::clone(&patience), _place: place });
-    let guest = Arc::new(Guest { router, peer, patience });
+    let guest = Arc::new(Guest { router, peer, counts_as, patience });
     if is_h2 { Box::pin(guest.speak_two(stream)).await } else { guest.speak_one(stream).await }
 }
 
@@ -138,10 +141,13 @@ impl Guest {
     }
 
     fn answer(self: Arc<Self>, request: Request<Incoming>) -> impl Future<Output = Result<Response<Answer>, Infallible>> {
-        let busy = self.patience.begin();
+        let (mut busy, is_h2, is_head) = (self.patience.begin(), request.version() == Version::HTTP_2, request.method() == Method::HEAD);
+        busy.place = is_h2.then(|| self.router.crowd.enter(self.counts_as, &self.router.limits).ok()).flatten();
         async move {
             let mut response = if busy.had_length && request.headers().contains_key(header::TRANSFER_ENCODING) {
                 Refusal::unclear("the length of its body can be read in two ways").response()
+            } else if is_h2 && busy.place.is_none() {
+                Refusal::CROWDED.response()
             } else {
                 visit::answer(&self.router, &self.peer, request).await
             };
@@ -149,6 +155,9 @@ impl Guest {
                 self.patience.look_away();
             } else if self.router.retired.is_cancelled() {
                 response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            }
+            if is_h2 && is_head {
+                response.body_mut().clear();
             }
             response.body_mut().busy = Some(busy);
             Ok(response)

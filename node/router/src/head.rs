@@ -115,6 +115,13 @@ impl Head {
         path::plain(target).map(|plain| self.parts.uri = plain.into())
     }
 
+    /// The same request as a careless server reads its path, if that may be otherwise.
+    pub(crate) fn loosely(&self) -> Result<Option<Self>, Refusal> {
+        let Some(path) = path::loose(self.parts.uri.path()) else { return Ok(None) };
+        let mut loose = self.clone();
+        loose.set_path(&path).map(|()| Some(loose))
+    }
+
     pub(crate) fn url(&self, scheme: Scheme) -> String {
         format!("{}://{}{}", scheme.word(), self.host, self.target())
     }

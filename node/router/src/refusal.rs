@@ -18,6 +18,7 @@ impl Refusal {
     pub(crate) const NO_ROUTE: Self = Self { status: 404, why: "no service answers under this name and path" };
     pub(crate) const SLOW: Self = Self { status: 408, why: "the request's body comes too slowly" };
     pub(crate) const TOO_LARGE: Self = Self { status: 413, why: "the request's body is larger than this route takes" };
+    pub(crate) const CROWDED: Self = Self { status: 429, why: "too many requests are open" };
     pub(crate) const NO_ANSWER: Self = Self { status: 502, why: "the service ended the connection without an answer" };
     pub(crate) const UNREACHED: Self = Self { status: 502, why: "no replica of the service takes connections on this route's port" };
     pub(crate) const NOBODY: Self = Self { status: 503, why: "no replica of the service takes requests now" };

@@ -84,7 +84,9 @@ impl Step {
             }
             Self::Rewrite(pattern, to) => head.set_path(&pattern.replace_all(path, to))?,
             Self::Strip(fronts) => {
-                if let Some((front, rest)) = fronts.iter().find_map(|front| Some((front, path.strip_prefix(front)?))) {
+                // Cut within a segment, `/apiadmin` would go round a route for `/api/admin`.
+                let is_whole = |(front, rest): &(&String, &str)| front.ends_with('/') || rest.is_empty() || rest.starts_with('/');
+                if let Some((front, rest)) = fronts.iter().filter_map(|front| Some((front, path.strip_prefix(front)?))).find(is_whole) {
                     head.set_path(rest)?;
                     head.parts.headers.insert("x-forwarded-prefix", value(front));
                 }

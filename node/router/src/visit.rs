@@ -1,5 +1,7 @@
 //! One request from its head to the beginning of its answer: through the steps of its route to a replica, and back through them in reverse.
 
+use std::sync::Arc;
+
 use cluster_types::Scheme;
 use cluster_types::certificate::{CHALLENGE_PATH, OWN_TOKEN};
 use cluster_types::route::Target;
@@ -84,11 +86,15 @@ impl<'a> Visit<'a> {
             return Err(if is_served { redirect(&head, &head.url(Scheme::Https), true) } else { Refusal::UNCERTIFIED.response() }.into());
         }
         let entry = found.ok_or_else(|| Refusal::NO_ROUTE.response())?.clone();
+        let other = head.loosely().map_err(Refusal::response)?.and_then(|loose| table.find(head.scheme, &loose));
+        if other.is_some_and(|other| !other.way.steps.is_empty() && !Arc::ptr_eq(&other.way, &entry.way)) {
+            return Err(Refusal::unclear("a server may read its path as that of another route").response().into());
+        }
         Ok(Self { router, entry, upload: Upload::new(body, &router.limits, head.is_grpc()), head })
     }
 
     async fn walk(&mut self, tries: &mut Tries) -> Response<Answer> {
-        let way = std::sync::Arc::clone(&self.entry.way);
+        let way = Arc::clone(&self.entry.way);
         let mut passed = 0;
         let mut response = loop {
             let Some(step) = way.steps.get(passed) else { break self.pass(tries).await };

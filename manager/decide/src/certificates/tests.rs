@@ -55,6 +55,19 @@ fn a_wildcard_stands_for_its_hosts_when_it_can_be_had() {
     assert_eq!(chores(&bed).len(), 2);
     keep(&mut bed, "first", Content::Issuer(Issuer { dns_program: Some("/hook".to_owned()), ..Issuer::default() }.into()));
     assert_eq!(chores(&bed), ["Order *.x on 0"]);
+    keep(&mut bed, "a.x", Content::Certificate(issued("a.x", Some("")).into()));
+    assert_eq!(chores(&bed), ["Order *.x on 0", "Order a.x on 60"]);
+    keep(&mut bed, "*.x", Content::Certificate(issued("*.x", Some("")).into()));
+    assert_eq!(chores(&bed), ["Order *.x on 60", "Forget a.x on 90"]);
+}
+
+#[test]
+fn an_order_outlasts_a_short_fault_and_not_a_long_one() {
+    let mut certificate = Certificate { order: Some(Default::default()), ..Certificate::default() };
+    for (now, stays) in [(day(1), true), (day(2), false)] {
+        set_back(&mut certificate, &Issuer::default(), (Fault::Passing, ""), now);
+        assert_eq!(certificate.order.is_some(), stays);
+    }
 }
 
 #[test]

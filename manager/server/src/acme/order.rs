@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use cluster_decide::certificates::Fault;
 use cluster_decide::{certificates, drain};
 use cluster_types::Issuer;
 use cluster_types::certificate::{Issued, Order as Kept, Proof, Renewal};
-use instant_acme::{Account, AuthorizationStatus, ChallengeStatus, ChallengeType, Error, Identifier, NewOrder, Order, OrderStatus};
+use instant_acme::{Account, AuthorizationStatus, ChallengeStatus, ChallengeType, Identifier, NewOrder, Order, OrderStatus};
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use tokio::time::{Instant, sleep};
 
@@ -55,14 +56,10 @@ impl Case<'_> {
         let plain = || issuer.profile.iter().fold(NewOrder::new(&names), |order, profile| order.profile(profile));
         let is_theirs =
             |issued: &&Issued| issued.renewal.as_ref().is_some_and(|it| it.directory == issuer.directory && it.ask_at.is_some());
-        // An order that names what it replaces counts against no limit. Some authorities refuse that, so every other try does without.
-        let names_it = self.certificate.setback.as_ref().is_none_or(|setback| setback.refusals % 2 == 0);
-        let replaced = self.certificate.issued.as_ref().filter(is_theirs).and_then(bundle::identifier).filter(|_| names_it);
-        let order = match account.new_order(&replaced.into_iter().fold(plain(), NewOrder::replaces)).await {
-            // Others say when to renew, and take no note of what is replaced.
-            Err(error) if matches!(error, Error::Unsupported(_)) || error.to_string().starts_with("replaces field mismatch") => {
-                account.new_order(&plain()).await?
-            }
+        // An order that names what it replaces counts against no limit. Some authorities refuse the name, and some take no note of it.
+        let replaced = self.certificate.issued.as_ref().filter(is_theirs).and_then(bundle::identifier);
+        let order = match account.new_order(&replaced.iter().cloned().fold(plain(), NewOrder::replaces)).await.map_err(Failed::from) {
+            Err(Failed(Fault::Refused, _)) if replaced.is_some() => account.new_order(&plain()).await?,
             placed => placed?,
         };
         let key = KeyPair::generate().map_err(Failed::passing)?.serialize_pem().into_bytes().into();

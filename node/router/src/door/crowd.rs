@@ -13,8 +13,8 @@ use crate::limits::Limits;
 #[derive(Default)]
 pub(crate) struct Crowd(Mutex<(usize, HashMap<Option<IpAddr>, usize>)>);
 
-/// One connection.
-pub(super) struct Place(Arc<Crowd>, Option<IpAddr>);
+/// One connection, or one request of HTTP/2: each of those takes a connection to a replica.
+pub(super) struct Place(Arc<Crowd>, pub(super) Option<IpAddr>);
 
 impl Crowd {
     pub(super) fn enter(self: &Arc<Self>, address: Option<IpAddr>, limits: &Limits) -> io::Result<Place> {

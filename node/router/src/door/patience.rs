@@ -55,6 +55,7 @@ pub(crate) struct Busy {
     patience: Arc<Patience>,
     is_untaken: bool,
     pub(super) had_length: bool,
+    pub(super) place: Option<Place>,
 }
 
 /// A client's connection whose bytes are noticed.
@@ -77,7 +78,12 @@ impl Patience {
         let mut state = self.state.lock();
         state.open += 1;
         self.moved(&mut state);
-        Busy { patience: Arc::clone(self), is_untaken: false, had_length: state.head.take().is_some_and(|head| head.has_length) }
+        Busy {
+            patience: Arc::clone(self),
+            is_untaken: false,
+            place: None,
+            had_length: state.head.take().is_some_and(|head| head.has_length),
+        }
     }
 
     /// What follows is no HTTP.

@@ -5,15 +5,15 @@ use http::uri::PathAndQuery;
 
 use crate::refusal::Refusal;
 
-/// Letters lose their `%`, and empty segments and `.` go. `%2F` stays as it is. What any server reads as `..` is refused.
+/// Letters lose their `%`, and empty segments and `.` go. `%2F` stays. What any server reads as `..` is refused.
 pub(super) fn plain(target: PathAndQuery) -> Result<PathAndQuery, Refusal> {
     let (path, refusal) = (target.path(), Refusal::unclear("its path must begin with / and have no .."));
     let is_odd = |pair: &[u8]| matches!(pair, [b'/', b'/' | b'.'] | [_, b'%' | b'\\']);
     if path.starts_with('/') && !path.as_bytes().windows(2).any(is_odd) {
         return Ok(target);
     }
-    let decoded = decoded(path).filter(|path| path.starts_with('/')).ok_or(refusal)?;
-    let loose = decoded.to_ascii_lowercase().replace("%2f", "/").replace("%5c", "/");
+    let decoded = decoded(path, "-._~").filter(|path| path.starts_with('/')).ok_or(refusal)?;
+    let loose = decoded.replace("%2F", "/").replace("%5C", "/");
     if loose.split(['/', '\\']).any(|segment| segment.split(';').next() == Some("..")) {
         return Err(refusal);
     }
@@ -25,15 +25,21 @@ pub(super) fn plain(target: PathAndQuery) -> Result<PathAndQuery, Refusal> {
     plain.try_into().map_err(|_| refusal)
 }
 
+/// What some servers make of a plain path: they decode all, take `\` for `/`, and leave out what follows a `;`. None when there is no such sign.
+pub(super) fn loose(path: &str) -> Option<String> {
+    let decoded = decoded(Some(path).filter(|path| path.contains(['%', ';', '\\']))?, "/\\;:@!$&'()*+,=")?;
+    Some(decoded.split(['/', '\\']).filter_map(|segment| segment.split(';').next()).collect::<Vec<_>>().join("/"))
+}
+
 /// None when a `%` has no two digits: what follows it could become them.
-fn decoded(path: &str) -> Option<String> {
+fn decoded(path: &str, signs: &str) -> Option<String> {
     let mut pieces = path.split('%');
     let mut decoded = pieces.next()?.to_owned();
     for piece in pieces {
         let (digits, rest) = piece.split_at_checked(2).filter(|(digits, _)| !digits.starts_with('+'))?;
         match char::from(u8::from_str_radix(digits, 16).ok()?) {
-            letter if letter.is_ascii_alphanumeric() || "-._~".contains(letter) => decoded.push(letter),
-            _ => decoded.extend(["%", digits]),
+            letter if letter.is_ascii_alphanumeric() || signs.contains(letter) => decoded.push(letter),
+            _ => decoded.extend(["%", &digits.to_ascii_uppercase()]),
         }
         decoded.push_str(rest);
     }

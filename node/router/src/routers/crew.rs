@@ -63,13 +63,19 @@ impl Crew {
     /// Says what could not be done.
     pub(super) async fn settle(&mut self, certificates: Option<&Arc<Items<Bundle>>>) -> Vec<String> {
         let Some(view) = self.view.clone() else { return Vec::new() };
+        let mut troubles = Vec::new();
         for mut member in std::mem::take(&mut self.members) {
             match member.tell(&view, certificates).await {
                 Ok(()) => self.members.push(member),
+                // That this daemon can open no file says nothing of the router.
+                Err(error) if matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) => {
+                    troubles.push(format!("the router cannot be told: {error}"));
+                    self.members.push(member.untold());
+                }
                 Err(error) => member.bury(&error),
             }
         }
-        let mut troubles = self.open(certificates.is_some());
+        troubles.extend(self.open(certificates.is_some()));
         if let Err(error) = self.staff(&view, certificates).await {
             troubles.push(format!("the router for ports 80 and 443 does not start: {error}"));
         }
@@ -94,6 +100,7 @@ impl Crew {
     /// The next one accepts before the last one stops. One that has keys is not replaced by one that would have none.
     async fn staff(&mut self, view: &Arc<ViewItems>, certificates: Option<&Arc<Items<Bundle>>>) -> io::Result<()> {
         let stays = self.members.last().is_some_and(|last| last.accepts() && (last.is_fresh() || certificates.is_none()));
+        self.ports.retain(|scheme, _| stays || certificates.is_some() || *scheme == Scheme::Http);
         if !stays && !self.ports.is_empty() {
             let mut next = Member::start(&self.folder)?;
             next.tell(view, certificates).await.inspect_err(|error| next.bury(error))?;

@@ -101,6 +101,11 @@ impl Member {
         Ok(())
     }
 
+    /// It is told everything next time.
+    pub(super) fn untold(self) -> Self {
+        Self { view: None, certificates: None, ..self }
+    }
+
     pub(super) async fn listen(&mut self, ports: &BTreeMap<Scheme, OwnedFd>) -> io::Result<()> {
         for (scheme, socket) in ports {
             if !self.ports.contains(scheme) {

@@ -112,3 +112,14 @@ async fn a_name_is_served_over_tls_when_it_has_a_certificate() {
     let (answer, _) = client.send_request(flood.body(()).unwrap(), true).unwrap();
     assert!(answer.await.ok().is_none_or(|answer| answer.status() == 431));
 }
+
+#[tokio::test]
+async fn each_request_of_http_2_takes_a_place_and_head_gets_no_body() {
+    let bed = Bed::with(Limits { per_address: 2, ..Limits::default() }).await;
+    let _listener = bed.played("").await;
+    let (mut client, driver) = h2::client::handshake(bed.client("").await.0).await.unwrap();
+    tokio::spawn(driver);
+    let [_open, (refused, _)] = [(); 2].map(|()| client.send_request(http::Request::head("http://a/").body(()).unwrap(), true).unwrap());
+    let mut refused = refused.await.unwrap();
+    assert!(refused.status() == 429 && refused.body_mut().data().await.is_none());
+}

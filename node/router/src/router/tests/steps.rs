@@ -38,8 +38,19 @@ async fn each_option_does_what_it_says() {
         let answer = bed.get("a/b/c?d", lines).await;
         assert!(status(&answer) == code && answer.contains(has) && !answer.contains(has_not), "{options}\n{answer}");
     }
-    bed.serve("web", &["http://a,strip=/b,prefix=/jail"], &[1]);
-    assert_eq!(status(&bed.get("a/b../c", "").await), 400);
+}
+
+#[tokio::test]
+async fn no_spelling_goes_round_a_guard() {
+    let bed = Bed::new().await;
+    bed.echo(1).await;
+    bed.serve("web", &["http://a,strip=/api,rewrite=^/b /jail/", "http://a/api/@admin,deny=127.0.0.1"], &[1]);
+    for path in ["api%2f@admin", "api/%40admin", ";x/api/@admin", ".;/api/@admin", r"api\@admin", "x/..%3B/api", "b../c"] {
+        assert_eq!(status(&bed.get(&format!("a/{path}"), "").await), 400, "{path}");
+    }
+    for path in ["api@admin", "a%2Fb;c%20"] {
+        assert!(bed.get(&format!("a/{path}"), "").await.contains(&format!("GET /{path} ")), "{path}");
+    }
 }
 
 #[tokio::test]
