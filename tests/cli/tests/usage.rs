@@ -200,75 +200,7 @@ fn a_daemon_does_not_start_on_a_host_that_lacks_something_and_says_what_mends_it
 
 #[test]
 fn help_lists_the_commands() {
-    insta::assert_snapshot!(run(&["--help"]).text(), @"
-    exit 0
-    stdout:
-    Runs containers on many hosts: services that are kept running, scaled and healed
-
-    Usage: cluster [OPTIONS] <COMMAND>
-
-    Commands:
-      init          Make a new cluster with this host as its first manager
-      join          Make this host a node of a cluster
-      leave         Take this host out of its cluster
-      uninstall     Take everything of cluster away from hosts, but volumes
-      upgrade       Bring a new build to every host, one after the other; containers go on
-      backup        Write the cluster's whole state into a file
-      recover       Go on with this host as the only manager, when a majority of them is gone for good
-      join-token    Print what another host needs to join
-      update        Change settings of the cluster as a whole
-      unlock        Let the manager of this host go on, which is locked since it was started (autolock)
-      unlock-key    Print the key that managers are unlocked with
-      status        Show this host's daemon and its cluster
-      node          Nodes: the hosts of the cluster
-      service       Services: what runs, and how many of it
-      rollout       Updates that are under way
-      why           Show the verdict of every node on a task or service, and what would make it fit
-      events        Follow what happens in the cluster, or print what did
-      rebalance     Spread running tasks evenly over the nodes
-      scale         Change how many tasks services have (short for service scale)
-      top           Show what nodes, services or tasks use of processors, memory, network and disks
-      stats         Show what containers use, on whatever host they are, again and again
-      exec          Run a command in a container, on whatever host it is
-      attach        See what a container prints from now on, and type to it
-      cp            Copy files into or out of a container
-      commit        Make an image of what a container has changed of its own
-      port-forward  Reach ports of a container from this host
-      network       Networks: what containers reach each other through
-      route         See which requests of the world lead where
-      certificate   Certificates of routes, and whom they are ordered from
-      deploy        Deploy the application of a compose file: all of it at once
-      plan          Show what a deploy would change
-      down          Remove the application of a compose file
-      logs          Print what the containers of stacks or services wrote, in the order of time
-      stack         Stacks: applications that compose files describe
-      secret        Secrets: passwords and keys that services get as files
-      config        Configs: files that services get, in versions. Alone it prints compose files
-      volume        Volumes: what containers keep on nodes
-      token         Access tokens: let people and programs command the cluster from elsewhere
-      image         Images of this host and of the cluster
-      login         Log the cluster in to a registry outside: all hosts can run its images then
-      logout        Forget the login to a registry outside
-      registry      The registry that every node is: what docker and others need to use it
-      system        What cluster has on the disks of its hosts
-      context       Contexts: clusters that are managed from here
-      daemon        Run the daemon of this host
-      completions   Print the completions for a shell
-      bench         Measure: each prints one JSON line
-      help          Print this message or the help of the given subcommand(s)
-
-    Options:
-      -H <HOST>             Daemon or manager to talk to: unix:///PATH, ssh://USER@HOST or HOST:PORT [default:
-                            unix:///run/cluster/api.sock] [env: CLUSTER_HOST=]
-          --context <NAME>  Context that says where the cluster is; else the one in use counts [env: CLUSTER_CONTEXT=]
-          --identity <DIR>  Data directory of the daemon whose certificate is shown to a manager [default: /var/lib/cluster]
-                            [env: CLUSTER_IDENTITY=]
-      -h, --help            Print help
-      -V, --version         Print version
-
-    Exit codes: 0 done, 1 error, 2 usage, 3 not found, 4 denied, 5 conflict, 6 no node fits, 7 tasks fail, 8 rolled back, 9
-    timeout, 75 no leader (what is printed may be old) or no daemon: try again.
-    ");
+    insta::assert_snapshot!(run(&["--help"]).text());
 }
 
 #[test]
