@@ -51,8 +51,8 @@ fn five_hosts_get_another_build_and_no_client_notices() {
     lab.import_echo(&HOSTS);
     lab.must("m1", &["service", "create", "--name", "web", "--replicas", "10", "--publish", "8080:80", "--route", "http://*", "echo"]);
     let (before, old) = (containers(&lab, "m1", "web"), daemons(&lab));
-    let clients = [("m1", 8080), ("w1", 8080), ("w1", 80)]
-        .map(|(host, port)| traffic::begin(&lab, "admin", &format!("{}:{port}", lab.ip(host)), "new", "5"));
+    let clients = ["m1", "w1"].map(|host| traffic::begin(&lab, "admin", &format!("{}:8080", lab.ip(host)), "new", "5"));
+    let routed = traffic::begin_at_rate(&lab, "admin", &format!("{}:80", lab.ip("w1")), "new", 20);
     let routers = lab.routers("w1");
 
     let refused = cluster(&format!("upgrade {}", broken_build(&lab).display()));
@@ -70,7 +70,7 @@ fn five_hosts_get_another_build_and_no_client_notices() {
     }
     assert_eq!(containers(&lab, "m1", "web"), before, "no container was touched");
     lab.until("the new build routes", || matches!(&lab.routers("w1")[..], [one] if !routers.contains(one)).then_some(()));
-    for client in clients {
+    for client in clients.into_iter().chain([routed]) {
         let answers = traffic::ended(client);
         assert_eq!(answers["failed"], 0, "{answers}\n{}", lab.logs());
     }
