@@ -14,6 +14,8 @@ use crate::enforce::is_lost;
 /// What the nodes say of their traffic.
 #[derive(Debug, Clone, Default)]
 pub struct Traffic {
+    /// When this leader took over. While there was none, no node heard of anything.
+    pub leader_since: Timestamp,
     /// Which view each has applied.
     pub applied: Applied,
     /// Who still answers requests though no node sends new ones.
@@ -27,7 +29,7 @@ pub type Applied = BTreeMap<NodeId, Version>;
 /// The tasks of a node that must not be told to stop yet, and when to look again though nothing is acknowledged.
 ///
 /// A node that is down or has not come is not waited for, and nobody is waited for longer than `grace` after the task last changed, or than
-/// the routes of its service allow.
+/// the routes of its service allow. Under a new leader nodes have `grace` again to hear of it.
 #[must_use]
 pub fn held(view: &View, node: NodeId, traffic: &Traffic, now: Timestamp, grace: Duration) -> (BTreeSet<TaskId>, Option<Timestamp>) {
     if is_lost(view.node(node)) || bug!(DrainSkipped) {
@@ -49,7 +51,8 @@ pub fn held(view: &View, node: NodeId, traffic: &Traffic, now: Timestamp, grace:
             // Routers end streams in order within the drain, counted from when the view reaches them.
             _ => drain_limit(routes) + grace,
         };
-        is_recent(task, now, limit).then(|| task.meta.updated.plus(limit))
+        let anew = end(traffic.leader_since, grace, now).filter(|_| !is_known);
+        end(task.meta.updated, limit, now).max(anew)
     };
     let held: Vec<(TaskId, Timestamp)> = waiting.filter_map(|task| Some((task.id, until(task)?))).collect();
     let look_again = held.iter().map(|(_, until)| *until).min();
@@ -61,9 +64,9 @@ fn drains(task: &Task) -> bool {
     task.desired > DesiredState::Running && task.status.state == TaskState::Running && !task.addresses.is_empty()
 }
 
-/// A stamp far in the future is of a leader whose clock was wrong, and says nothing.
-fn is_recent(task: &Task, now: Timestamp, grace: Duration) -> bool {
-    now < task.meta.updated.plus(grace) && task.meta.updated <= now.plus(grace)
+/// When a time is over, unless it is. A stamp far in the future is of a leader whose clock was wrong, and says nothing.
+fn end(from: Timestamp, time: Duration, now: Timestamp) -> Option<Timestamp> {
+    Some(from.plus(time)).filter(|end| now < *end && from <= now.plus(time))
 }
 
 /// The version that all nodes have reached that may send traffic; none when there is no such node.

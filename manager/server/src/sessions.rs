@@ -113,7 +113,7 @@ impl Sessions {
             table.holding.insert(holder.node, applied.values().min().copied().unwrap_or_default());
         }
         let answering = table.open().flat_map(|handle| handle.answering()).collect();
-        Traffic { applied, answering }
+        Traffic { applied, answering, ..Traffic::default() }
     }
 
     /// The state whose network view each node with an open session has applied.

@@ -40,11 +40,21 @@ fn a_task_is_held_until_every_node_knows() {
 }
 
 #[test]
+fn a_long_election_does_not_use_up_the_time_to_hear_of_it() {
+    let (bed, task) = draining();
+    let leader_since = bed.now.plus(2 * GRACE);
+    let look = |applied, now| held(&bed.view(), node_id(1), &Traffic { leader_since, ..traffic(&applied) }, now, GRACE);
+    assert_eq!(look(Applied::new(), leader_since), (BTreeSet::from([task]), Some(leader_since.plus(GRACE))));
+    assert_eq!(look(all_at(&bed, bed.view().index().0), leader_since).0.len(), 0);
+    assert_eq!(look(Applied::new(), leader_since.plus(GRACE)).0.len(), 0);
+}
+
+#[test]
 fn a_task_answers_what_it_has_but_not_for_ever() {
     let (bed, task) = draining();
     let view = bed.view();
     let answering = BTreeSet::from([view.task(task).unwrap().addresses[0].address]);
-    let traffic = Traffic { applied: all_at(&bed, view.index().0), answering };
+    let traffic = Traffic { applied: all_at(&bed, view.index().0), answering, ..Traffic::default() };
     let look = |later: u64| held(&view, node_id(1), &traffic, bed.now.plus(Duration::from_secs(later)), GRACE);
     assert_eq!(look(0), (BTreeSet::from([task]), Some(bed.now.plus(drain_limit(&[]) + GRACE))));
     assert_eq!(look(30).0.len(), 1);

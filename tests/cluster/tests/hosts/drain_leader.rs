@@ -3,7 +3,7 @@
 
 #![expect(clippy::print_stderr, reason = "the figures are the point")]
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use cluster_lab::traffic::{self, answered};
 use cluster_lab::{Chance, Lab, processes};
@@ -11,6 +11,8 @@ use cluster_lab::{Chance, Lab, processes};
 const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
 const ALL: [&str; 4] = ["m1", "m2", "m3", "w1"];
 const ROUNDS: usize = 3;
+/// So long the next leader waits for a host without a daemon. After that the host sends to tasks that have stopped.
+const GRACE: Duration = Duration::from_secs(3);
 
 #[test]
 fn no_request_is_lost_when_the_leader_dies_while_tasks_are_drained() {
@@ -27,17 +29,19 @@ fn no_request_is_lost_when_the_leader_dies_while_tasks_are_drained() {
         let others: Vec<&str> = ALL.into_iter().filter(|host| *host != leader).collect();
         lab.must(others[0], &["service", "scale", "web=10"]);
         let loads = [("keep", others[1]), ("new", others[2]), ("new", leader.as_str())]
-            .map(|(way, host)| traffic::begin(&lab, "client", &format!("{}:8080", lab.ip(host)), way, "5"));
+            .map(|(way, host)| (host, traffic::begin(&lab, "client", &format!("{}:8080", lab.ip(host)), way, "5")));
+        let given_up = u64::try_from((SystemTime::UNIX_EPOCH.elapsed().unwrap() + GRACE).as_millis()).unwrap();
         lab.must(others[0], &["service", "scale", "--detach", "web=3"]);
         let pause = Duration::from_millis(chance.below(120) as u64);
         #[expect(clippy::disallowed_methods, reason = "no async runtime here")]
         std::thread::sleep(pause);
         lab.kill_daemon(&leader, "KILL");
         lab.until("three tasks are left", || (lab.running(others[0], "web").len() == 3).then_some(()));
-        for load in loads {
+        for (host, load) in loads {
             let answers = traffic::ended(load);
             eprintln!("round {round}, leader killed after {pause:?}: {} requests, {} failed", answers["requests"], answers["failed"]);
-            assert_eq!(answers["failed"], 0, "{answers}\n{}", lab.logs());
+            let is_excused = |failure: &serde_json::Value| host == leader && failure["failed_ms"].as_u64() >= Some(given_up);
+            assert!(answers["failures"].as_array().unwrap().iter().all(is_excused), "{answers}\n{}", lab.logs());
         }
         lab.start(&leader);
         lab.until("the killed one is back, and its tasks that are to go are gone", || {

@@ -32,7 +32,7 @@ fn broken_build(lab: &Lab) -> PathBuf {
 fn daemons(lab: &Lab) -> Vec<(String, String)> {
     let look = |host: &&str| {
         let process = lab.shell(host, "pgrep -xf '.*cluster daemon'").out.trim().to_owned();
-        let digest = lab.shell(host, &format!("sha256sum </proc/{process}/exe")).out;
+        let digest = lab.shell(host, &format!("cksum </proc/{process}/exe")).out;
         (process, digest)
     };
     HOSTS.iter().map(look).collect()
@@ -51,7 +51,7 @@ fn five_hosts_get_another_build_and_no_client_notices() {
     lab.import_echo(&HOSTS);
     lab.must("m1", &["service", "create", "--name", "web", "--replicas", "10", "--publish", "8080:80", "--route", "http://*", "echo"]);
     let (before, old) = (containers(&lab, "m1", "web"), daemons(&lab));
-    let clients = ["m1", "w1"].map(|host| traffic::begin(&lab, "admin", &format!("{}:8080", lab.ip(host)), "new", "5"));
+    let clients = ["m1", "w1"].map(|host| traffic::begin(&lab, "admin", &format!("{}:8080", lab.ip(host)), "new", "50"));
     let routed = traffic::begin_at_rate(&lab, "admin", &format!("{}:80", lab.ip("w1")), "new", 20);
     let routers = lab.routers("w1");
 

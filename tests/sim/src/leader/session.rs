@@ -162,7 +162,7 @@ impl super::Leader {
         }
         let applied: BTreeMap<NodeId, Version> = self.sessions.values().map(|session| (session.node, session.progress.applied())).collect();
         self.holding.insert(stream, applied.values().min().copied().unwrap_or_default());
-        let traffic = drain::Traffic { applied, ..drain::Traffic::default() };
+        let traffic = drain::Traffic { leader_since: self.listening.0, applied, ..drain::Traffic::default() };
         let (held, due) = drain::held(view, node, &traffic, now, grace);
         if held.is_empty() {
             self.holding.remove(&stream);

@@ -78,7 +78,7 @@ impl Session {
             self.core.sessions.let_go(&self.handle);
             return BTreeSet::new();
         }
-        let traffic = self.core.sessions.hold(&self.handle);
+        let traffic = drain::Traffic { leader_since: self.term.since, ..self.core.sessions.hold(&self.handle) };
         let (held, due) = drain::held(view, self.handle.node, &traffic, self.core.clock.now(), self.grace());
         if held.is_empty() {
             self.core.sessions.let_go(&self.handle);
