@@ -14,6 +14,7 @@ use cluster_types::{Certificate, Issuer, Items, Named, NamedKind, NodeValue, Tim
 
 use crate::routes;
 
+const HOUR: Duration = Duration::from_secs(3_600);
 const DAY: Duration = Duration::from_secs(86_400);
 /// Seconds after an authority's first, second … no. Let's Encrypt bears five an hour; the second try has the other proof.
 const AFTER_REFUSAL: [u64; 5] = [5, 60, 600, 6_000, 86_400];
@@ -37,6 +38,8 @@ pub enum Chore {
 pub enum Fault {
     /// Nothing was used up: the name leads elsewhere, or somebody did not answer. An order stays.
     Passing,
+    /// The authority was asked too often, perhaps for other names. That says nothing of this one, or of its proof.
+    Limited,
     /// The authority said no.
     Refused,
 }
@@ -90,17 +93,36 @@ fn wanted(view: &View, can_have_wildcards: bool) -> BTreeMap<&str, Timestamp> {
         }
     }
     let names = names(view);
-    let issued = |name: &str| view.named_by_name(NamedKind::Certificate, name)?.content.certificate()?.issued.as_ref();
     let own = names.iter().filter_map(|name| {
         let wildcard = wildcard_of(name).filter(|wildcard| wildcard != name).unwrap_or_default();
         let from = imported.get(name).max(imported.get(wildcard.as_str())).copied().unwrap_or_default();
-        // Its own takes the place of an imported one of that name, which other names may need to its end.
-        let shared = issued(name).filter(|issued| issued.renewal.is_none() && issued.names.len() > 1);
-        // One that is served is renewed until the wildcard is really there.
-        let is_covered = can_have_wildcards && names.contains(wildcard.as_str()) && (issued(name).is_none() || issued(&wildcard).is_some());
-        (!is_covered).then_some((*name, shared.map_or(from, |shared| from.max(shared.until))))
+        let is_covered = can_have_wildcards && names.contains(wildcard.as_str()) && leans_on(view, name, &wildcard);
+        (!is_covered).then(|| (*name, from.max(shared_until(view, name, &names).unwrap_or_default())))
     });
     own.collect()
+}
+
+fn of<'v>(view: &'v View, name: &str) -> Option<&'v Certificate> {
+    view.named_by_name(NamedKind::Certificate, name)?.content.certificate()
+}
+
+fn good_until(view: &View, name: &str) -> Option<Timestamp> {
+    Some(of(view, name)?.issued.as_ref()?.until)
+}
+
+/// One that is served is renewed until the wildcard is really there. None waits for a wildcard that fails for an hour and is about to end.
+fn leans_on(view: &View, name: &str, wildcard: &str) -> bool {
+    let (until, setback) = (good_until(view, wildcard), of(view, wildcard).and_then(|it| it.setback.as_ref()));
+    let is_lost = setback.is_some_and(|it| it.retry_at.since(it.since) > HOUR && until < Some(it.retry_at.plus(DAY)));
+    !is_lost && (until.is_some() || good_until(view, name).is_none())
+}
+
+/// A name's own takes the place of an imported one of that name. So it comes last of all names that this serves.
+fn shared_until(view: &View, name: &str, names: &BTreeSet<&str>) -> Option<Timestamp> {
+    let certificate = of(view, name)?;
+    let imported = certificate.issued.as_ref().filter(|issued| issued.renewal.is_none() && issued.names.len() > 1)?;
+    let needs_it = |other: &&str| *other != name && certificate.covers(other) && good_until(view, other) <= Some(imported.until);
+    names.iter().any(needs_it).then_some(imported.until)
 }
 
 fn names(view: &View) -> BTreeSet<&str> {
@@ -122,7 +144,7 @@ fn next(certificate: &Certificate, issuers: &[Issuer], earliest: Timestamp) -> (
 fn end(certificate: &Certificate) -> Option<Timestamp> {
     match (&certificate.issued, &certificate.setback) {
         (Some(issued), _) => issued.renewal.as_ref().map(|_| issued.until),
-        (None, Some(setback)) if setback.refusals > 0 => Some(setback.retry_at.plus(DAY / 24)),
+        (None, Some(setback)) if setback.refusals > 0 => Some(setback.retry_at.plus(HOUR)),
         (None, _) => Some(Timestamp::default()),
     }
 }
@@ -148,9 +170,10 @@ pub fn proof(name: &str, certificate: &Certificate, issuer: &Issuer) -> Proof {
 /// Takes note of a try that came to nothing.
 pub fn set_back(certificate: &mut Certificate, issuer: &Issuer, (fault, why): (Fault, &str), now: Timestamp) {
     let Setback { since, mut refusals, .. } = certificate.setback.take().unwrap_or(Setback { since: now, ..Setback::default() });
-    let mut pause = (now.since(since) / 2).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
+    let mut pause = if fault == Fault::Limited { HOUR } else { (now.since(since) / 2).clamp(SHORTEST_PAUSE, LONGEST_PAUSE) };
     // An order that comes to nothing for an hour is given up, and counts as a no.
-    if fault == Fault::Refused || (certificate.order.is_some() && now.since(since) > DAY / 24) {
+    let is_vain = certificate.order.as_ref().is_some_and(|order| now.since(order.placed.max(since)) > HOUR);
+    if fault == Fault::Refused || (fault == Fault::Passing && is_vain) {
         pause = AFTER_REFUSAL.get(refusals as usize).map_or(DAY, |seconds| Duration::from_secs(*seconds));
         refusals = refusals.saturating_add(1);
         certificate.order = None;
@@ -194,8 +217,7 @@ pub fn served(view: &View) -> Items<NodeValue> {
 #[must_use]
 pub fn lack(view: &View, host: &str, now: Timestamp) -> Option<String> {
     let until = all(view).filter(|(_, it)| it.covers(host)).filter_map(|(_, it)| Some(it.issued.as_ref()?.until)).max();
-    let own = |name: &str| view.named_by_name(NamedKind::Certificate, name).and_then(|named| named.content.certificate());
-    let setback = own(host).or_else(|| own(&wildcard_of(host)?)).and_then(|certificate| certificate.setback.as_ref());
+    let setback = of(view, host).or_else(|| of(view, &wildcard_of(host)?)).and_then(|certificate| certificate.setback.as_ref());
     let state = match until {
         None => format!("{host} has no certificate yet"),
         Some(until) if until <= now => format!("the certificate of {host} has ended"),

@@ -47,10 +47,9 @@ struct Case<'a> {
 
 /// Does what is due, until it is dropped.
 pub(crate) async fn run(core: &Core) {
-    let (_, mut feed) = core.raft.subscribe();
     let (mut cases, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
     loop {
-        let (view, now) = (core.raft.view(), core.clock.wall());
+        let ((view, mut feed), now) = (core.raft.subscribe(), core.clock.wall());
         let mut sleep = LONGEST_SLEEP;
         for (at, name, chore) in certificates::agenda(&view, now) {
             if at > now {
@@ -61,13 +60,18 @@ pub(crate) async fn run(core: &Core) {
                 cases.push(Case { core, name, known, certificate }.attend(chore));
             }
         }
-        let news = async {
-            while matches!(feed.next().await, Some(Feed::Applied(applied)) if !applied.events.iter().any(matters)) {}
-            tokio::time::sleep(BREATH).await;
-        };
+        let news = async { while matches!(feed.next().await, Some(Feed::Applied(applied)) if !applied.events.iter().any(matters)) {} };
         tokio::select! {
             Some(name) = cases.next() => drop(busy.remove(&name)),
             _ = tokio::time::timeout(sleep, news) => {}
+        }
+        // With thousands of names an agenda is too dear to be made after each case.
+        let mut breath = std::pin::pin!(tokio::time::sleep(BREATH));
+        loop {
+            tokio::select! {
+                Some(name) = cases.next() => drop(busy.remove(&name)),
+                () = &mut breath => break,
+            }
         }
     }
 }
@@ -93,8 +97,6 @@ impl Case<'_> {
     }
 
     async fn try_once(&mut self) -> Result<(), ApiError> {
-        // A leader that cannot write, as with a full disk, would lose each order that it places.
-        self.core.unique_index().await?;
         let issuer = certificates::issuer(&self.core.raft.view(), &self.certificate, self.core.clock.wall());
         let tried = tokio::time::timeout(PATIENCE, self.obtain(&issuer)).await;
         match tried.unwrap_or_else(|_| Err(Failed::passing("the authority does not come to an end"))) {

@@ -65,6 +65,8 @@ pub struct Order {
     pub directory: String,
     /// Where it has the order.
     pub url: String,
+    /// When it took it.
+    pub placed: Timestamp,
     /// The key of the certificate to come, as PEM.
     pub key: Payload,
     /// What all hosts answer when the authority looks: its token, a dot, and the account's fingerprint.

@@ -1,6 +1,6 @@
 //! Weeks in the life of certificates.
 
-use cluster_types::certificate::Renewal;
+use cluster_types::certificate::{Order, Renewal};
 use cluster_types::{Author, Change, Content, Meta, NamedId, Object, ObjectKey, ServiceSpec};
 use proptest::prelude::*;
 
@@ -68,6 +68,40 @@ fn an_order_outlasts_a_short_fault_and_not_a_long_one() {
         set_back(&mut certificate, &Issuer::default(), (Fault::Passing, ""), now);
         assert_eq!(certificate.order.is_some(), stays);
     }
+    certificate.order = Some(Order { placed: day(3), ..Order::default() });
+    set_back(&mut certificate, &Issuer::default(), (Fault::Passing, ""), day(3));
+    assert!(certificate.order.is_some(), "what failed before it does not count");
+}
+
+#[test]
+fn a_limit_is_waited_out_with_the_same_proof() {
+    let mut certificate = Certificate::default();
+    set_back(&mut certificate, &Issuer::default(), (Fault::Limited, ""), day(1));
+    let setback = certificate.setback.unwrap();
+    assert_eq!((certificate.proof, setback.refusals, setback.retry_at), (Proof::Http, 0, day(1).plus(HOUR)));
+}
+
+#[test]
+fn a_wildcard_that_fails_for_long_holds_up_no_host() {
+    for (lasted, orders) in [(HOUR / 2, 1), (2 * HOUR, 2)] {
+        let mut bed = bed(&["https://a.x,certificate=*.x"]);
+        keep(&mut bed, "first", Content::Issuer(Issuer { dns_program: Some("/hook".to_owned()), ..Issuer::default() }.into()));
+        let setback = Some(Setback { retry_at: day(0).plus(lasted), ..Setback::default() });
+        keep(&mut bed, "*.x", Content::Certificate(Certificate { setback, ..Certificate::default() }.into()));
+        assert_eq!(chores(&bed).len(), orders);
+    }
+}
+
+#[test]
+fn all_names_of_an_imported_one_have_their_own_before_it_ends() {
+    let mut bed = bed(&["https://a.x", "https://b.x"]);
+    let (mut both, mut own) = (issued("a.x", None), issued("b.x", Some(Issuer::USUAL)));
+    both.issued.as_mut().unwrap().names.extend(["b.x", "unused.x"].map(Into::into));
+    keep(&mut bed, "a.x", Content::Certificate(both.into()));
+    assert_eq!(chores(&bed), ["Order b.x on 89", "Order a.x on 90"]);
+    own.issued.as_mut().unwrap().until = day(179);
+    keep(&mut bed, "b.x", Content::Certificate(own.into()));
+    assert_eq!(chores(&bed)[0], "Order a.x on 89");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use cluster_api::ApiError;
-use cluster_decide::certificates;
+use cluster_decide::certificates::{self, Fault};
 use cluster_types::certificate::Issued;
 use cluster_types::{Content, Issuer, NamedKind};
 use futures::future::BoxFuture;
@@ -130,8 +130,13 @@ impl From<Error> for Failed {
             Error::Api(problem) => {
                 let kind = problem.r#type.unwrap_or_default();
                 let why = format!("the authority says: {}", problem.detail.as_ref().unwrap_or(&kind));
-                let passes = problem.status >= Some(500) || kind.ends_with(":badNonce") || kind.ends_with(":serverInternal");
-                if passes { Self::passing(why) } else { Self::refused(why) }
+                let fault = match kind.rsplit(':').next() {
+                    _ if problem.status >= Some(500) => Fault::Passing,
+                    Some("badNonce" | "serverInternal") => Fault::Passing,
+                    Some("rateLimited") => Fault::Limited,
+                    _ => Fault::Refused,
+                };
+                Self(fault, why)
             }
             Error::Other(cause) if cause.is::<reqwest::Error>() => {
                 Self::passing(format!("the authority does not answer: {}", causes(&*cause)))

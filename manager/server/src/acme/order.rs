@@ -31,6 +31,8 @@ impl Case<'_> {
                 .await
                 .map_err(Failed::passing)?;
         }
+        // A leader that cannot write, as with a full disk, would lose each order that it places.
+        self.core.unique_index().await?;
         let account = authority::account(self.core, issuer).await?;
         let (mut order, kept) = match kept {
             Some(kept) => (account.order(kept.url.clone()).await?, kept),
@@ -63,7 +65,8 @@ impl Case<'_> {
             placed => placed?,
         };
         let key = KeyPair::generate().map_err(Failed::passing)?.serialize_pem().into_bytes().into();
-        let kept = Kept { directory: issuer.directory.clone(), url: order.url().to_owned(), key, answer: None };
+        let kept =
+            Kept { directory: issuer.directory.clone(), url: order.url().to_owned(), placed: self.core.clock.wall(), key, answer: None };
         self.certificate.order = Some(kept.clone());
         self.save().await?;
         Ok((order, kept))

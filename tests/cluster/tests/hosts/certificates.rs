@@ -103,3 +103,24 @@ fn each_name_is_proved_as_it_can_be_and_a_wrong_one_costs_nothing() {
     lab.must("m1", &["certificate", "renew", "shop.test"]);
     lab.until_served(&["w1"], "https://shop.test");
 }
+
+#[test]
+fn an_authority_that_wants_a_binding_and_then_hangs_gets_one_order_for_each_name() {
+    let lab = Lab::in_the_world(&["m1"], &[], &[]);
+    let key = lab.of_world("eab.key");
+    std::fs::write(&key, "c2hhcmVkIHdpdGggdGhlIGF1dGhvcml0eSwgZm9yIHRlc3Rz\n").unwrap();
+    ["shop.test", "late.test"].iter().for_each(|name| lab.name(name, &["m1"]));
+    lab.certify("m1", QUARTER, &[]);
+    lab.must("m1", &["service", "create", "--name", "web", "--route", "https://shop.test", "site"]);
+    until_why(&lab, "web", "externalAccountBinding");
+    let (directory, root) = (format!("https://{}:14000/dir", lab.ip(WORLD)), lab.of_world("server.pem"));
+    lab.must("m1", &["certificate", "issuer", "set", &directory, "--ca-file", &root, "--eab-id", "lab", "--eab-key-file", &key]);
+    lab.until_served(&["m1"], "https://shop.test");
+
+    lab.shell(WORLD, "kill -STOP $(pgrep -x pebble)");
+    lab.must("m1", &["service", "update", "--route-add", "https://late.test", "web"]);
+    until_why(&lab, "web", "the authority does not answer");
+    lab.shell(WORLD, "kill -CONT $(pgrep -x pebble)");
+    lab.until_served(&["m1"], "https://late.test");
+    assert_eq!(lab.orders(), [2, 2]);
+}
