@@ -28,6 +28,11 @@ pub(crate) fn edit(flags: &UpdateFlags, networks: &NetworkIds, old: &ServiceSpec
     container(flags, &mut spec.task.container)?;
     flags.shared.apply(&mut spec).map_err(Failure::usage)?;
     spec.task.force_update += u64::from(flags.force);
+    // What needs no new containers begins no update, and one that is under way goes on as it was asked for.
+    if spec.task == old.task && spec.ports == old.ports && flags.image.is_none() && !flags.shared.rollout.names_canaries() {
+        let kept = if spec.routes.is_empty() { UpdateConfig { canary_share: None, judge: None, ..old.update } } else { old.update };
+        spec.update = spec.update.with_canaries_of(kept);
+    }
     Ok(spec)
 }
 

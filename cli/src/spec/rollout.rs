@@ -69,6 +69,10 @@ struct Rollback {
 }
 
 impl Rollout {
+    pub(super) fn names_canaries(&self) -> bool {
+        self.canary.is_some()
+    }
+
     /// Sets what was given. Canaries are of one update: the next one has none unless it asks again.
     pub(crate) fn apply(&self, ServiceSpec { update, rollback, mode, routes, .. }: &mut ServiceSpec) -> Result<(), String> {
         set(&mut update.parallelism, self.update_parallelism);

@@ -36,7 +36,7 @@ pub(crate) struct Shared {
     #[command(flatten)]
     job: Job,
     #[command(flatten)]
-    rollout: Rollout,
+    pub(super) rollout: Rollout,
     /// Leave the image's tag to each host, instead of pinning it
     #[arg(long, help_heading = "Container")]
     no_resolve_image: bool,

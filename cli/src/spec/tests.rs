@@ -209,6 +209,7 @@ fn an_update_has_no_canaries_unless_it_asks() {
     assert_eq!((with.update.canary, with.rollback.canary), (2, 0));
     assert_eq!(update(&with, &["--image=a:3"]).unwrap().update.canary, 0);
     assert_eq!(forced(&with).update.canary, 0);
+    assert_eq!(["--replicas=7", "--canary=0"].map(|flag| update(&with, &[flag]).unwrap().update.canary), [2, 0]);
     assert_eq!(create(&["--update-max-failure-ratio=.125", "a"]).unwrap().update.max_failure_ratio, Ratio(125));
     for wrong in ["--update-max-failure-ratio=1.5", "--update-max-failure-ratio=NaN", "--rollback-failure-action=rollback"] {
         assert!(create(&[wrong, "a"]).is_err(), "{wrong}");

@@ -1,8 +1,8 @@
 //! Secrets and configs: a spec names versions that are there, and what is named stays. Called by [`crate::apply`].
 
 use cluster_types::{
-    Content, Named, NamedId, NamedStep, NodeId, ObjectKey, Rejection, Service, ServiceId, ServiceSpec, ServiceStep, Value, Values,
-    VolumeStep,
+    Content, Named, NamedId, NamedStep, NodeId, ObjectKey, Rejection, Service, ServiceId, ServiceSpec, ServiceStep, UpdateConfig, Value,
+    Values, VolumeStep,
 };
 
 use crate::State;
@@ -128,5 +128,10 @@ pub(crate) fn renewed(service: &Service, object: NamedId, number: u64) -> Result
     }
     let mut spec = ServiceSpec::clone(&service.spec);
     spec.task.container.take_version(object, number);
+    // Canaries are of one update. A plain number of them stays, for entries of earlier versions were applied so.
+    let is_over = service.update.as_ref().is_none_or(|update| update.promoted || update.state.is_completed());
+    if is_over && (spec.update.judge.is_some() || spec.update.canary_share.is_some()) {
+        spec.update = spec.update.with_canaries_of(UpdateConfig::default());
+    }
     Ok(spec)
 }

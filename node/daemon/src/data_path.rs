@@ -78,13 +78,10 @@ impl DataPath for HostDataPath {
 /// Brings the router what this host changes in its view by itself: it leaves out hosts that do not answer, and begins with the view that it had.
 async fn follow(network: HostNetwork, routers: Arc<Routers>) {
     let mut views = network.views();
-    // A view that could not be saved is no reason to end a routers that has one.
-    if !network.view().is_empty() {
-        views.mark_changed();
-    }
+    views.mark_changed();
     let following = async {
         while views.changed().await.is_ok() {
-            routers.apply(|| network.view()).await;
+            routers.suggest(|| network.view()).await;
         }
     };
     tokio::join!(following, routers.keep());

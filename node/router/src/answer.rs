@@ -8,18 +8,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, MaybeDone, maybe_done};
-use http::{Response, StatusCode, header};
+use http::{Response, StatusCode, Version, header};
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 
 use crate::book::Note;
 use crate::door::Busy;
 use crate::head::{self, EVENTS};
+use crate::inflow::{self, Broken, Polled};
 use crate::pool::{Connection, Pool};
 use crate::replica::Open;
 use crate::step::Packer;
-
-pub(crate) type Polled = Poll<Option<hyper::Result<Frame<Bytes>>>>;
 
 /// See the module.
 #[derive(Default)]
@@ -48,6 +47,7 @@ enum Source {
 
 struct Passed {
     body: Incoming,
+    version: Version,
     exchange: Exchange,
     events: Option<Events>,
 }
@@ -72,12 +72,13 @@ impl Answer {
         let is_endless = body.size_hint().exact().is_none() && !parts.headers.contains_key(header::CONTENT_ENCODING);
         let events = (is_endless && head::has_type(&parts.headers, EVENTS))
             .then(|| Events { closing_time: maybe_done(Box::pin(exchange.open.0.closing_time())), line_ends: 2 });
-        let (is_empty, mut source) = (body.is_end_stream(), Source::Passed(Box::new(Passed { body, exchange, events })));
+        let (is_empty, mut source) =
+            (body.is_end_stream(), Source::Passed(Box::new(Passed { body, version: parts.version, exchange, events })));
         if parts.status != StatusCode::SWITCHING_PROTOCOLS {
             head::strip(&mut parts.headers, |_| false);
             is_empty.then(|| source.finish());
         }
-        parts.version = http::Version::HTTP_11;
+        parts.version = Version::HTTP_11;
         Response::from_parts(parts, Self { source, ..Self::default() })
     }
 
@@ -102,7 +103,7 @@ impl Source {
             *self = Self::Nothing;
             return Poll::Ready(None);
         }
-        let frame = ready!(Pin::new(&mut passed.body).poll_frame(context)).transpose()?;
+        let frame = ready!(inflow::poll(&mut passed.body, passed.version, context)).transpose()?;
         if let Some((events, data)) = passed.events.as_mut().zip(frame.as_ref().and_then(Frame::data_ref)) {
             let signs = data.iter().filter(|byte| **byte != b'\r');
             events.line_ends = signs.fold(events.line_ends, |ends, byte| if *byte == b'\n' { ends + 1 } else { 0 });
@@ -124,7 +125,7 @@ impl Source {
 
 impl Body for Answer {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = Broken;
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Polled {
         let Self { source, packer, note, busy } = self.get_mut();

@@ -105,6 +105,11 @@ impl Book {
         (pages.debt < REPEATS * REPEAT_COST).then(|| pages.debt += REPEAT_COST).is_some()
     }
 
+    /// A replica has failed a request, and another gets it. The client notices nothing, so a canary's judge hears of it only by this.
+    pub(crate) fn retried(&self, way: &Way, replica: &Replica) {
+        self.0.lock().counts.entry((replica.revision(), Arc::clone(&way.name))).or_default().retries += 1;
+    }
+
     /// A reader who is too slow is told how many he has missed.
     pub(crate) fn page(&self, wanted: &Wanted, from: Option<u64>) -> Page {
         let pages = self.0.lock();
@@ -153,7 +158,6 @@ impl Note {
         pages.debt = pages.debt.saturating_sub(1);
         let counts = pages.counts.entry((record.tries.revision(), Arc::clone(&record.route))).or_default();
         counts.answers.note(status, record.began_after.as_micros().try_into().unwrap_or(u64::MAX));
-        counts.retries += u64::from(record.tries.count.saturating_sub(1));
         counts.held += u64::from(record.tries.was_held);
     }
 

@@ -13,9 +13,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use cluster_types::Scheme;
 use futures::FutureExt as _;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Version, header};
+use http_body::Body as _;
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
@@ -27,7 +29,7 @@ use tokio::time::timeout;
 pub(crate) use self::crowd::Crowd;
 use self::crowd::Place;
 pub(crate) use self::patience::Busy;
-use self::patience::{Noticed, Patience};
+use self::patience::{Lull, Noticed, Patience, first_bytes};
 use crate::answer::Answer;
 use crate::head::value;
 use crate::pool::WINDOW;
@@ -79,16 +81,14 @@ pub(crate) async fn accept(router: Arc<Router>, listener: Arc<TcpListener>, sche
 
 async fn serve(router: Arc<Router>, stream: TcpStream, mut address: IpAddr, scheme: Scheme) {
     let greeted = Box::pin(timeout(router.limits.head, greet(&router, stream, &mut address, scheme))).await;
-    let Ok(Ok((stream, is_h2, place))) = greeted else { return };
-    let (patience, peer) = (Patience::new(is_h2), Peer { address, text: value(&address.to_string()), scheme });
-    let counts_as = place.1;
-    let stream = TokioIo::new(Noticed { stream, patience: Arc::clone(&patience), _place: place });
-    let guest = Arc::new(Guest { router, peer, counts_as, patience });
+    let Ok(Ok((stream, is_h2))) = greeted else { return };
+    let peer = Peer { address, text: value(&address.to_string()), scheme };
+    let guest = Arc::new(Guest { router, peer, counts_as: stream.place.1, patience: Arc::clone(&stream.patience) });
     if is_h2 { Box::pin(guest.speak_two(stream)).await } else { guest.speak_one(stream).await }
 }
 
 /// All that comes before HTTP. Says whether that is HTTP/2.
-async fn greet(router: &Router, mut stream: TcpStream, address: &mut IpAddr, scheme: Scheme) -> io::Result<(Box<dyn Stream>, bool, Place)> {
+async fn greet(router: &Router, mut stream: TcpStream, address: &mut IpAddr, scheme: Scheme) -> io::Result<(Noticed, bool)> {
     let (is_balancer, has_preface) = {
         let routing = &router.table.load().all.routing;
         (routing.trusts(*address), routing.proxy_protocol)
@@ -100,48 +100,65 @@ async fn greet(router: &Router, mut stream: TcpStream, address: &mut IpAddr, sch
     {
         (*address, place) = (client, router.crowd.enter(Some(client), &router.limits)?);
     }
-    if scheme == Scheme::Http {
-        let mut first = [0; 3];
-        stream.peek(&mut first).await?;
-        return Ok((Box::new(stream), first == *b"PRI", place));
-    }
-    let stream = Box::pin(tls::accept(router, stream)).await?.ok_or(io::ErrorKind::ConnectionAborted)?;
-    let is_h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-    Ok((Box::new(stream), is_h2, place))
+    let (is_h2, unread, stream): (_, _, Box<dyn Stream>) = if scheme == Scheme::Http {
+        let first = first_bytes(&mut stream).await?;
+        (first.starts_with(b"PRI"), first, Box::new(stream))
+    } else {
+        let stream = Box::pin(tls::accept(router, stream)).await?.ok_or(io::ErrorKind::ConnectionAborted)?;
+        (stream.get_ref().1.alpn_protocol() == Some(b"h2"), Bytes::new(), Box::new(stream))
+    };
+    Ok((Noticed { stream, unread, patience: Patience::new(is_h2), place }, is_h2))
 }
 
 impl Guest {
-    async fn speak_one(self: Arc<Self>, stream: TokioIo<Noticed>) {
-        let mut builder = http1::Builder::new();
-        builder.max_header_size(HEAD).max_buf_size(WINDOW as usize).header_read_timeout(None);
-        let mut connection = builder.serve_connection(stream, service_fn(|request| Arc::clone(&self).answer(request))).with_upgrades();
-        tokio::select! {
-            biased;
-            _ = &mut connection => {}
-            () = self.patience.over(&self.router.limits) => return,
-        }
-        if let Some(mut noticed) = connection.into_parts().map(|parts| parts.io.into_inner()) {
-            let _ = timeout(LINGER, noticed.linger()).await;
+    /// Most connections rest most of the time, and hyper keeps 16 KB for each. So it has one only while that is in use.
+    async fn speak_one(self: Arc<Self>, mut stream: Noticed) {
+        while let Some(resting) = Box::pin(self.until_rest(stream)).await {
+            stream = resting;
+            let Ok(Ok(())) = timeout(self.router.limits.idle, stream.stirs()).await else { return };
         }
     }
 
-    async fn speak_two(self: Arc<Self>, stream: TokioIo<Noticed>) {
+    /// Gives the connection back, unless it has ended.
+    async fn until_rest(self: &Arc<Self>, stream: Noticed) -> Option<Noticed> {
+        let mut builder = http1::Builder::new();
+        builder.max_header_size(HEAD).max_buf_size(WINDOW as usize).header_read_timeout(None);
+        let service = service_fn(|request| Arc::clone(self).answer(request));
+        let mut connection = builder.serve_connection(TokioIo::new(stream), service).with_upgrades();
+        let ended = tokio::select! {
+            biased;
+            ended = &mut connection => Some(ended),
+            lull = self.patience.lull(&self.router.limits) => if lull == Lull::Over { return None } else { None },
+        };
+        let (mut stream, unread) = connection.into_parts().map(|parts| (parts.io.into_inner(), parts.read_buf))?;
+        // A copy, for the piece would hold the whole buffer.
+        stream.unread = [unread, stream.unread].concat().into();
+        match ended {
+            None => return Some(stream),
+            Some(Ok(())) if stream.unread.is_empty() && self.patience.is_at_rest() => {}
+            Some(_) => drop(timeout(LINGER, stream.linger()).await),
+        }
+        None
+    }
+
+    async fn speak_two(self: Arc<Self>, stream: Noticed) {
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder.max_concurrent_streams(STREAMS).max_header_list_size(LISTED).initial_connection_window_size(SHARED_WINDOW);
-        let mut connection = builder.serve_connection(stream, service_fn(|request| Arc::clone(&self).answer(request)));
+        let mut connection = builder.serve_connection(TokioIo::new(stream), service_fn(|request| Arc::clone(&self).answer(request)));
         let limits = &self.router.limits;
         let last = tokio::select! {
             biased;
             _ = &mut connection => return,
-            () = self.router.retired.cancelled() => self.patience.over(limits).boxed(),
-            () = self.patience.over(limits) => tokio::time::sleep(limits.head).boxed(),
+            () = self.router.retired.cancelled() => self.patience.lull(limits).map(drop).boxed(),
+            _ = self.patience.lull(limits) => tokio::time::sleep(limits.head).boxed(),
         };
         Pin::new(&mut connection).graceful_shutdown();
         futures::future::select(connection, last).await;
     }
 
     fn answer(self: Arc<Self>, request: Request<Incoming>) -> impl Future<Output = Result<Response<Answer>, Infallible>> {
-        let (mut busy, is_h2, is_head) = (self.patience.begin(), request.version() == Version::HTTP_2, request.method() == Method::HEAD);
+        let mut busy = self.patience.begin(!request.body().is_end_stream());
+        let (is_h2, is_head) = (request.version() == Version::HTTP_2, request.method() == Method::HEAD);
         busy.place = is_h2.then(|| self.router.crowd.enter(self.counts_as, &self.router.limits).ok()).flatten();
         async move {
             let mut response = if busy.had_length && request.headers().contains_key(header::TRANSFER_ENCODING) {

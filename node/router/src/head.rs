@@ -24,6 +24,8 @@ static PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 /// How often a request came through a router of the cluster.
 static ROUNDS: HeaderName = HeaderName::from_static("x-cluster-rounds");
+/// So many headers a request gets from us.
+const ADDED: usize = 7;
 /// Headers of one connection, beside those that `Connection` names.
 const OF_THE_CONNECTION: [&str; 8] =
     ["connection", "keep-alive", "proxy-authenticate", "proxy-authorization", "proxy-connection", "te", "transfer-encoding", "upgrade"];
@@ -54,6 +56,7 @@ impl Head {
         let is_trusted = !routing.proxy_protocol && routing.trusts(peer.address);
         let may_upgrade = parts.version == Version::HTTP_11 && !has_body;
         renew(&mut parts.headers, is_trusted, may_upgrade);
+        parts.headers.reserve(ADDED);
         parts.headers.insert(&HOST, named.clone());
         parts.headers.insert(header::HOST, named);
         parts.headers.insert(&ROUNDS, rounds);

@@ -13,6 +13,7 @@ mod balance;
 mod book;
 mod door;
 mod head;
+mod inflow;
 mod limits;
 mod line;
 mod pass;

@@ -74,17 +74,24 @@ impl Pass<'_> {
                     return Ok(Answer::passed(response, Exchange { open, pool, connection }));
                 }
                 Err(Miss::Final(refusal)) => return Err(refusal),
-                Err(Miss::Unreached) if now - begun < self.patience() => self.wish.tried.push(open.0.view.address),
+                Err(Miss::Unreached) if now - begun < self.patience() => self.avoid(&open),
                 Err(Miss::Returned) if returns < RETURNS && self.upload.rewind() => returns += 1,
                 Err(Miss::Broken { was_used })
                     if repeats < REPEATS && self.head.may_repeat() && self.upload.rewind() && book.may_repeat() =>
                 {
-                    self.wish.tried.extend((!was_used).then_some(open.0.view.address));
+                    if !was_used {
+                        self.avoid(&open);
+                    }
                     repeats += 1;
                 }
                 Err(_) => return Err(Refusal::NO_ANSWER),
             }
         }
+    }
+
+    fn avoid(&mut self, Open(replica): &Open) {
+        self.wish.tried.push(replica.view.address);
+        self.entry.service.book.retried(&self.entry.way, replica);
     }
 
     /// By the newest table. One that has just left is in no newer one.

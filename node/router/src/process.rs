@@ -35,11 +35,11 @@ struct Process {
     wants_successor: Notify,
 }
 
-/// Is the router until its end. The process must have one thread.
+/// Is the router until its end. The process must have one thread. `trim` gives the kernel the memory that is free.
 ///
 /// # Errors
 /// When it was not started by a daemon.
-pub fn main() -> io::Result<()> {
+pub fn main(trim: fn()) -> io::Result<()> {
     let socket = std::os::unix::net::UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
     socket.local_addr().and_then(|_| socket.set_nonblocking(true))?;
     // A client's connection may need one to a replica, and some of those are kept.
@@ -51,14 +51,14 @@ pub fn main() -> io::Result<()> {
     let process =
         Process { router, build: std::env::args().nth(2).unwrap_or_default(), ports: Mutex::default(), wants_successor: Notify::new() };
     let mut runtime = if threads == 1 { Builder::new_current_thread() } else { Builder::new_multi_thread() };
-    runtime.worker_threads(threads).enable_all().build()?.block_on(Arc::new(process).run(socket))
+    runtime.worker_threads(threads).enable_all().build()?.block_on(Arc::new(process).run(socket, trim))
 }
 
 impl Process {
-    async fn run(self: Arc<Self>, socket: std::os::unix::net::UnixListener) -> io::Result<()> {
+    async fn run(self: Arc<Self>, socket: std::os::unix::net::UnixListener, trim: fn()) -> io::Result<()> {
         let (socket, mut hangups) = (UnixListener::from_std(socket)?, signal(SignalKind::hangup())?);
         let mut end = std::pin::pin!(async {
-            self.router.retired.run_until_cancelled(self.router.sweep()).await;
+            self.router.retired.run_until_cancelled(self.router.sweep(trim)).await;
             tokio::time::timeout(EVENING, self.router.deserted()).await
         });
         loop {

@@ -79,11 +79,12 @@ impl Router {
         table.services.values().find(|it| it.view.name == wanted.service).map(|service| service.book.page(wanted, from)).unwrap_or_default()
     }
 
-    /// Closes connections to replicas that are unused for long. It never returns.
-    pub(crate) async fn sweep(&self) {
+    /// Closes connections to replicas that are unused for long, and gives back the memory of a rush. It never returns.
+    pub(crate) async fn sweep(&self, trim: fn()) {
         loop {
             tokio::time::sleep(SWEEP).await;
             self.table.load().services.values().flat_map(|service| &service.replicas).for_each(|replica| replica.sweep(SWEEP));
+            trim();
         }
     }
 

@@ -55,7 +55,17 @@ impl Routers {
 
     /// Has all go by the newest view, which is asked for when it is this call's turn. Afterwards [`answering`](Self::answering) has whom it took away.
     pub async fn apply(&self, newest: impl FnOnce() -> Arc<ViewItems>) {
+        self.show(newest, true).await;
+    }
+
+    /// The same with a view that the managers have not just sent. It may come from a disk that was full, and be older than a running router's.
+    pub async fn suggest(&self, newest: impl FnOnce() -> Arc<ViewItems>) {
+        self.show(newest, false).await;
+    }
+
+    async fn show(&self, newest: impl FnOnce() -> Arc<ViewItems>, is_current: bool) {
         let mut crew = self.crew.lock().await;
+        crew.is_current |= is_current;
         crew.see(&newest());
         self.settle(&mut crew).await;
         self.wake.notify_one();

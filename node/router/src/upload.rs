@@ -7,11 +7,14 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use http::Version;
 use http_body::{Body, Frame};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep};
 
+use crate::head::Head;
+use crate::inflow;
 use crate::limits::Limits;
 use crate::refusal::Refusal;
 
@@ -33,6 +36,7 @@ pub(crate) struct Sent {
 
 struct Source {
     body: Incoming,
+    version: Version,
     length: Option<u64>,
     /// All that was read, as long as that is little.
     kept: Option<Vec<Bytes>>,
@@ -55,11 +59,12 @@ struct Pace {
 
 impl Upload {
     /// A stream may be silent for as long as it likes.
-    pub(crate) fn new(body: Incoming, limits: &Limits, is_stream: bool) -> Self {
+    pub(crate) fn new(body: Incoming, limits: &Limits, head: &Head) -> Self {
         let limits = (limits.head, limits.pace);
-        let (length, pace) = (body.size_hint().exact(), (!is_stream).then_some(Pace { limits, due: limits, waiting: None }));
+        let (length, pace) = (body.size_hint().exact(), (!head.is_grpc()).then_some(Pace { limits, due: limits, waiting: None }));
         let source = |body| Source {
             body,
+            version: head.parts.version,
             length,
             kept: Some(Vec::new()),
             bytes: 0,
@@ -108,7 +113,7 @@ impl Upload {
 
 impl Source {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Frame<Bytes>>, Refusal>> {
-        let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context) else {
+        let Poll::Ready(frame) = inflow::poll(&mut self.body, self.version, context) else {
             return self.pace.as_mut().map_or(Poll::Pending, |pace| pace.poll(context).map(|()| Err(Refusal::SLOW)));
         };
         let Some(frame) = frame.transpose().map_err(|_| Refusal::unclear("its body breaks off"))? else { return Poll::Ready(Ok(None)) };

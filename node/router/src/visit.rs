@@ -90,7 +90,7 @@ impl<'a> Visit<'a> {
         if other.is_some_and(|other| !other.way.steps.is_empty() && !Arc::ptr_eq(&other.way, &entry.way)) {
             return Err(Refusal::unclear("a server may read its path as that of another route").response().into());
         }
-        Ok(Self { router, entry, upload: Upload::new(body, &router.limits, head.is_grpc()), head })
+        Ok(Self { router, entry, upload: Upload::new(body, &router.limits, &head), head })
     }
 
     async fn walk(&mut self, tries: &mut Tries) -> Response<Answer> {

@@ -4,7 +4,8 @@ use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
 use cluster_types::bytes::parse_bytes;
-use cluster_types::{Affinity, Constraint, ImageRef, JoinToken, NodeId, Subnet};
+use cluster_types::route::Rule;
+use cluster_types::{Affinity, Constraint, ImageRef, JoinToken, NodeId, Route, Subnet};
 
 use crate::Target;
 
@@ -17,7 +18,7 @@ pub(crate) fn open() -> Target {
         read::<Constraint>(text);
         read::<Affinity>(text);
         read::<Subnet>(text);
-        let _ = parse_bytes(text);
+        let _ = (parse_bytes(text), text.parse::<Route>(), text.parse::<Rule>());
     })
 }
 

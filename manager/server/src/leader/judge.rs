@@ -9,7 +9,7 @@ use cluster_api::pb;
 use cluster_decide::canary::{self, Sides};
 use cluster_raft::Feed;
 use cluster_types::route::Answers;
-use cluster_types::{Event, Service, ServiceId, Version};
+use cluster_types::{Event, Service, ServiceId};
 use futures::StreamExt as _;
 
 use crate::core::Core;
@@ -29,19 +29,21 @@ struct Trial {
 
 /// Judges until it is dropped.
 pub(super) async fn run(core: &Arc<Core>) {
-    let mut trials: BTreeMap<(ServiceId, Version), Trial> = BTreeMap::new();
+    let mut trials: BTreeMap<(ServiceId, u64), Trial> = BTreeMap::new();
     loop {
         let (view, mut feed) = core.raft.subscribe();
-        let waiting: Vec<Arc<Service>> = view.services().filter(|service| service.awaits_verdict()).cloned().collect();
-        trials.retain(|key, _| waiting.iter().any(|service| (service.id, service.spec_version) == *key));
+        // A service that is scaled has another version, and the same canaries.
+        let keyed = |service: &Arc<Service>| ((service.id, canary::first_revision(&view, service)), Arc::clone(service));
+        let waiting: BTreeMap<_, _> = view.services().filter(|service| service.awaits_verdict()).map(keyed).collect();
+        trials.retain(|key, _| waiting.contains_key(key));
         drop(view);
         if waiting.is_empty() {
             let waits = |event: &Event| event.object.service().is_some_and(Service::awaits_verdict);
             while matches!(feed.next().await, Some(Feed::Applied(applied)) if !applied.events.iter().any(waits)) {}
         }
-        for service in waiting {
+        for (key, service) in waiting {
             let begin = || Trial { begun: Instant::now(), sides: Sides::default(), read: BTreeMap::new() };
-            trials.entry((service.id, service.spec_version)).or_insert_with(begin).hear(core, &service).await;
+            trials.entry(key).or_insert_with(begin).hear(core, &service).await;
         }
         tokio::time::sleep(PERIOD).await;
     }
@@ -67,7 +69,7 @@ impl Trial {
     /// A node's first reading is where its count begins.
     fn add(&mut self, answer: pb::UsageResponse, first_new: u64) {
         let of_replicas = answer.routes.iter().filter(|traffic| traffic.revision > 0);
-        let now: BTreeMap<_, Answers> = of_replicas.map(|traffic| ((traffic.route.clone(), traffic.revision), traffic.into())).collect();
+        let now: BTreeMap<_, Answers> = of_replicas.map(|traffic| ((traffic.route.clone(), traffic.revision), tries(traffic))).collect();
         if let Some(before) = self.read.get(&answer.node) {
             for (key, answers) in &now {
                 let side = if key.1 >= first_new { &mut self.sides.new } else { &mut self.sides.old };
@@ -77,4 +79,9 @@ impl Trial {
         // A router that did not answer has not begun anew.
         self.read.entry(answer.node).or_default().extend(now);
     }
+}
+
+/// A request that another replica had to answer counts as a failure, though its client saw none.
+fn tries(traffic: &pb::RouteTraffic) -> Answers {
+    Answers::from(traffic).and(&Answers { statuses: [0, 0, 0, 0, traffic.retries], ..Answers::default() })
 }

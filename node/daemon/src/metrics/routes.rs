@@ -16,7 +16,9 @@ pub(super) fn write(page: &mut Page, all: &[RouteTraffic], raft: Option<&Raft>) 
     each(page.histogram("cluster_router_answer_seconds", "Until an answer began."), all, times);
     let one =
         |family: Family<'_>, value: fn(&RouteTraffic) -> u64| each(family, all, |family, labels, it| family.sample(labels, value(it)));
-    one(page.counter("cluster_router_retries_total", "Further tries of requests."), |traffic| traffic.retries);
+    one(page.counter("cluster_router_retries_total", "Requests that a replica failed, and that were tried again."), |traffic| {
+        traffic.retries
+    });
     one(page.counter("cluster_router_held_total", "Requests that waited for a replica."), |traffic| traffic.held);
     one(page.gauge("cluster_router_open_requests", "Requests that the replicas of a revision have now, of any route."), |traffic| {
         traffic.open

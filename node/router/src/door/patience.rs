@@ -7,14 +7,17 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::sync::Notify;
 
 use super::{Place, Stream};
 use crate::limits::Limits;
 
 const LENGTH: &[u8] = b"content-length:";
+/// Bytes that are read before hyper has its buffers: enough for many a head.
+const FIRST: usize = 512;
 
 /// See the module. One for each connection.
 #[derive(Default)]
@@ -32,6 +35,10 @@ struct State {
     /// Requests that are not answered whole, and those of them whose client has not taken what there is.
     open: usize,
     untaken: usize,
+    /// Whether the last request had a body: some of that may come after its answer.
+    had_body: bool,
+    /// Whether bytes wait that the client has not taken.
+    is_clogged: bool,
     /// Grows with each head, and each piece of an answer.
     moves: u64,
     /// Nobody looks before it is woken.
@@ -50,6 +57,15 @@ struct Heading {
     is_whole: bool,
 }
 
+/// Why a connection is looked after no longer.
+#[derive(PartialEq, Eq)]
+pub(super) enum Lull {
+    /// Nothing is under way, so it needs no buffers.
+    Rest,
+    /// The client has taken too long.
+    Over,
+}
+
 /// A request whose head is there.
 pub(crate) struct Busy {
     patience: Arc<Patience>,
@@ -61,8 +77,10 @@ pub(crate) struct Busy {
 /// A client's connection whose bytes are noticed.
 pub(super) struct Noticed {
     pub(super) stream: Box<dyn Stream>,
+    /// What was taken from the stream already.
+    pub(super) unread: Bytes,
     pub(super) patience: Arc<Patience>,
-    pub(super) _place: Place,
+    pub(super) place: Place,
 }
 
 impl Patience {
@@ -74,9 +92,9 @@ impl Patience {
         })
     }
 
-    pub(super) fn begin(self: &Arc<Self>) -> Busy {
+    pub(super) fn begin(self: &Arc<Self>, has_body: bool) -> Busy {
         let mut state = self.state.lock();
-        state.open += 1;
+        (state.open, state.had_body) = (state.open + 1, has_body);
         self.moved(&mut state);
         Busy {
             patience: Arc::clone(self),
@@ -91,8 +109,13 @@ impl Patience {
         self.state.lock().is_text = false;
     }
 
-    /// Waits until the client has taken too long.
-    pub(super) async fn over(&self, limits: &Limits) {
+    /// Whether all that the client has begun to say is read and answered.
+    pub(super) fn is_at_rest(&self) -> bool {
+        self.state.lock().is_at_rest()
+    }
+
+    /// Waits until nothing has moved for a while.
+    pub(super) async fn lull(&self, limits: &Limits) -> Lull {
         let (mut seen, mut since) = (0, Instant::now());
         loop {
             tokio::time::sleep(limits.head / 10).await;
@@ -102,11 +125,14 @@ impl Patience {
                     since = Instant::now();
                     continue;
                 }
+                if state.is_at_rest() {
+                    return Lull::Rest;
+                }
                 state.is_dozing = true;
                 state.limit(limits).saturating_sub(since.elapsed())
             };
             if tokio::time::timeout(left, self.wake.notified()).await.is_err() {
-                return;
+                return Lull::Over;
             }
         }
     }
@@ -116,6 +142,11 @@ impl Patience {
         if std::mem::take(&mut state.is_dozing) {
             self.wake.notify_one();
         }
+    }
+
+    fn wrote<T>(&self, polled: Poll<T>) -> Poll<T> {
+        self.state.lock().is_clogged = polled.is_pending();
+        polled
     }
 
     /// A client that has ended its side may still wait for its answer, or be gone: nothing tells the two apart.
@@ -134,6 +165,10 @@ impl Patience {
 }
 
 impl State {
+    fn is_at_rest(&self) -> bool {
+        matches!(self, Self { is_text: true, head: None, open: 0, had_body: false, is_clogged: false, .. })
+    }
+
     fn limit(&self, limits: &Limits) -> Duration {
         match self {
             Self { untaken: 1.., .. } => limits.stall,
@@ -184,6 +219,14 @@ impl Drop for Busy {
 }
 
 impl Noticed {
+    /// Waits until the client says something.
+    pub(super) async fn stirs(&mut self) -> io::Result<()> {
+        if self.unread.is_empty() {
+            self.unread = first_bytes(&mut self.stream).await?;
+        }
+        Ok(())
+    }
+
     /// Ends our side, and reads until the client has ended its own.
     pub(super) async fn linger(&mut self) -> io::Result<u64> {
         self.stream.shutdown().await?;
@@ -191,21 +234,32 @@ impl Noticed {
     }
 }
 
+/// They are none when the client has ended its side.
+pub(super) async fn first_bytes(stream: &mut impl Stream) -> io::Result<Bytes> {
+    let mut bytes = Vec::with_capacity(FIRST);
+    stream.read_buf(&mut bytes).await.map(|_| bytes.into())
+}
+
 impl AsyncRead for Noticed {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+        match self.unread.len().min(buffer.remaining()) {
+            0 => ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?,
+            count => buffer.put_slice(&self.unread.split_to(count)),
+        }
         self.patience.read(&buffer.filled()[before..], context.waker()).map(Ok)
     }
 }
 
 impl AsyncWrite for Noticed {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+        let polled = Pin::new(&mut self.stream).poll_write(context, bytes);
+        self.patience.wrote(polled)
     }
 
     fn poll_write_vectored(mut self: Pin<&mut Self>, context: &mut Context<'_>, parts: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, parts)
+        let polled = Pin::new(&mut self.stream).poll_write_vectored(context, parts);
+        self.patience.wrote(polled)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -213,10 +267,12 @@ impl AsyncWrite for Noticed {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
+        let polled = Pin::new(&mut self.stream).poll_flush(context);
+        self.patience.wrote(polled)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+        let polled = Pin::new(&mut self.stream).poll_shutdown(context);
+        self.patience.wrote(polled)
     }
 }

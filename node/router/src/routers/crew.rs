@@ -30,6 +30,8 @@ pub(super) struct Crew {
     ports: BTreeMap<Scheme, OwnedFd>,
     /// What routers need of the view; none before there is one.
     view: Option<Arc<ViewItems>>,
+    /// Whether the managers have sent a view to this daemon.
+    pub(super) is_current: bool,
     /// Port 80 is needed for every route: for redirects and proofs.
     wanted: BTreeSet<Scheme>,
 }
@@ -41,7 +43,7 @@ impl Crew {
             members.extend(Member::find(entry.path(), &mut ports, &wake).await);
         }
         members.sort_by_key(|member| (member.accepts(), member.is_fresh()));
-        Self { folder, wake, members, ports, view: None, wanted: BTreeSet::new() }
+        Self { folder, wake, members, ports, view: None, is_current: false, wanted: BTreeSet::new() }
     }
 
     pub(super) fn see(&mut self, view: &ViewItems) {
@@ -62,7 +64,8 @@ impl Crew {
 
     /// Says what could not be done.
     pub(super) async fn settle(&mut self, certificates: Option<&Arc<Items<Bundle>>>) -> Vec<String> {
-        let Some(view) = self.view.clone() else { return Vec::new() };
+        let knows_better = !self.is_current && self.members.last().is_some_and(Member::serves_by_itself);
+        let Some(view) = self.view.clone().filter(|_| !knows_better) else { return Vec::new() };
         let mut troubles = Vec::new();
         for mut member in std::mem::take(&mut self.members) {
             match member.tell(&view, certificates).await {

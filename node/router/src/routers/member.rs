@@ -85,6 +85,11 @@ impl Member {
         !self.ports.is_empty()
     }
 
+    /// Whether it goes by what an earlier daemon has told it.
+    pub(super) fn serves_by_itself(&self) -> bool {
+        self.accepts() && self.view.is_none() && !self.has_ended.load(Ordering::Relaxed)
+    }
+
     pub(super) fn is_fresh(&self) -> bool {
         !self.is_stale.load(Ordering::Relaxed)
     }

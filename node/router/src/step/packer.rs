@@ -8,8 +8,9 @@ use flate2::write::GzEncoder;
 use http::{Response, header};
 use http_body::{Body as _, Frame};
 
-use crate::answer::{Answer, Polled};
+use crate::answer::Answer;
 use crate::head::{EVENTS, Head, has_type, names, value, words};
+use crate::inflow::Polled;
 
 /// A smaller answer fits one packet anyway.
 const WORTH: u64 = 1_024;

@@ -20,7 +20,7 @@ pub struct RouteTraffic {
     pub revision: u64,
     /// How they were answered.
     pub answers: Answers,
-    /// Further tries.
+    /// Requests that a replica of this revision failed, and that were tried again.
     pub retries: u64,
     /// Requests that waited for a replica.
     pub held: u64,

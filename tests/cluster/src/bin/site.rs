@@ -1,6 +1,7 @@
 //! A web application for the tests of routes: pages, orders, uploads, server-sent events, WebSockets and gRPC on port 80.
 //!
 //! It is as careless as many: it dies at once on SIGTERM, with all that it has open. With FAIL in its environment every fifth page is an error.
+//! With MUTE it ends the connection in the place of each page.
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -65,6 +66,7 @@ async fn answer(request: Request<Incoming>) -> anyhow::Result<Response<Body>> {
         _ => {
             let client = request.headers().get("x-real-ip").map_or(Ok(""), |client| client.to_str())?.to_owned();
             let bytes = request.into_data_stream().try_fold(0, async |sum, piece| Ok(sum + piece.len())).await?;
+            anyhow::ensure!(std::env::var("MUTE").is_err());
             let fails = PAGES.fetch_add(1, Ordering::Relaxed).is_multiple_of(5) && std::env::var("FAIL").is_ok();
             Ok(Response::builder().status(if fails { 500 } else { 200 }).body(Body::new(format!("{bytes} bytes from {client}")))?)
         }

@@ -1,7 +1,7 @@
 //! Routes as users have them: from a compose file, beside other programs of the host, seen in lists and logs, and with canaries that are judged.
 
-use cluster_lab::Lab;
 use cluster_lab::world::WORLD;
+use cluster_lab::{Lab, binary};
 
 const FILE: &str = "
 name: shop
@@ -66,9 +66,33 @@ fn a_stack_is_served_and_seen_and_leaves_nothing() {
 }
 
 #[test]
+fn a_daemon_whose_disk_was_full_takes_no_guard_from_its_router() {
+    const FOLDER: &str = "/var/lib/cluster/network";
+    let mut lab = Lab::in_the_world(&["m1"], &["w1"], &[]);
+    lab.must("m1", &["service", "create", "--name", "web", "--route", "http://shop.test", "site"]);
+    lab.until_served(&["w1"], "http://shop.test");
+    let fill = format!(
+        "cp -a {FOLDER} /run/kept && mount -t tmpfs -o size=1m full {FOLDER} && cp -a /run/kept/* {FOLDER} && cat /dev/zero >{FOLDER}/zeros"
+    );
+    let filled = lab.shell("w1", &fill);
+    assert!(filled.err.contains("No space"), "{filled:?}");
+    lab.must("m1", &["service", "update", "--route-add", "http://shop.test,deny=0.0.0.0/0", "web"]);
+    let is_guarded = |lab: &Lab| lab.fetch("w1", "http://shop.test").out.contains("not open to your address");
+    lab.until("the guard stands", || is_guarded(&lab).then_some(()));
+    ["m1", "w1"].iter().for_each(|host| lab.kill_daemon(host, "KILL"));
+    lab.start("w1");
+    assert!((0..30).all(|_| is_guarded(&lab)));
+    lab.start("m1");
+    lab.must("m1", &["service", "update", "--route-add", "http://shop.test", "web"]);
+    lab.until_served(&["w1"], "http://shop.test");
+}
+
+#[test]
 fn canaries_are_judged_by_their_answers() {
     let lab = Lab::in_the_world(&["m1"], &[], &[]);
-    let quick = ["--update-monitor", "0", "--rollback-monitor", "0"];
+    let quick = ["--update-monitor", "0", "--rollback-monitor", "0", "--secret", "word"];
+    let set_secret = |verb, word| lab.shell("m1", &format!("echo {word} | timeout 60 {} secret {verb} word -", binary().display()));
+    assert_eq!(set_secret("create", "old").code, 0);
     lab.must("m1", &[&["service", "create", "--name", "web", "--replicas", "2", "--route", "http://*"][..], &quick, &["site"]].concat());
     lab.until_served(&["m1"], "http://shop.test");
     let update = |variable, judge: &str| lab.ask("m1", &["service", "update", "--env-add", variable, "--canary", "50%", judge, "web"]);
@@ -79,11 +103,21 @@ fn canaries_are_judged_by_their_answers() {
     let mut clients =
         lab.spawn_program(WORLD, "wrk", &["--threads=1", "--connections=4", "--duration=120", &format!("http://{}/", lab.ip("m1"))]);
     let bad = update("FAIL=1", "--judge=50s");
+    let mute = update("MUTE=1", "--judge=50s");
     // Three times what this machine needs for enough requests.
     let rate: f64 = lab.list("m1", &["top", "routes"]).iter().filter_map(|row| row["RequestsPerSecond"].as_f64()).sum();
     let good = update("A=2", &format!("--judge={:.0}s", (15_000.0 / rate).clamp(2.0, 60.0)));
     lab.shell(WORLD, "kill $(pgrep -x wrk)");
     clients.wait().unwrap();
-    assert!(bad.code != 0 && bad.err.contains("the canaries fail more often: in "), "{}", bad.err);
+    for bad in [bad, mute] {
+        assert!(bad.code != 0 && bad.err.contains("the canaries fail more often: in "), "{}", bad.err);
+    }
     assert!(good.code == 0 && good.err.contains("the canaries are as good: in "), "{}", good.err);
+
+    // The next update has no canaries.
+    let before = lab.running("m1", "web");
+    assert_eq!(set_secret("update", "new").code, 0);
+    lab.until("all have the new secret", || {
+        lab.running("m1", "web").iter().all(|task| before.iter().all(|old| old["ID"] != task["ID"])).then_some(())
+    });
 }

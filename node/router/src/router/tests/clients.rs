@@ -123,3 +123,76 @@ async fn each_request_of_http_2_takes_a_place_and_head_gets_no_body() {
     let mut refused = refused.await.unwrap();
     assert!(refused.status() == 429 && refused.body_mut().data().await.is_none());
 }
+
+#[tokio::test]
+async fn a_connection_goes_on_where_it_was_after_each_rest() {
+    let bed = Bed::with(Limits { head: 30 * MOMENT, ..Limits::default() }).await;
+    let (listener, rest) = (bed.played("").await, || sleep(9 * MOMENT));
+    let mut client = bed.client(GET).await;
+    let mut replica = Wire::accept(&listener).await;
+    replica.hear().await;
+    replica.answer("200 OK", "").await;
+    client.hear().await;
+    rest().await;
+    // Half a head lies in the buffer.
+    client.say(&format!("{GET}PUT /sec")).await;
+    replica.hear().await;
+    replica.answer("200 OK", "").await;
+    client.hear().await;
+    rest().await;
+    client.say(&format!("ond HTTP/1.1\nHost: a\nContent-Length: {}\n\n", GET.len() + 3)).await;
+    assert!(replica.head().await.unwrap().starts_with("PUT /second "));
+    // A body that comes after its answer is no request.
+    replica.answer("202 OK", "").await;
+    client.hear().await;
+    rest().await;
+    client.say(GET).await;
+    assert_eq!(replica.hear().await, GET);
+}
+
+#[tokio::test]
+async fn thousands_of_idle_connections_keep_nobody_out() {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
+    let (bed, mut clients) = (Bed::new().await, Vec::new());
+    bed.echo(1).await;
+    bed.serve("web", &["http://a"], &[1]);
+    for _ in 0..2_000 {
+        let mut client = bed.client(GET).await;
+        assert_eq!(status(&client.hear().await), 200);
+        clients.push(client);
+    }
+    for mut client in clients {
+        client.say(GET).await;
+        assert_eq!(status(&client.hear().await), 200);
+    }
+    until(|| bed.router.crowd.is_empty()).await;
+}
+
+#[tokio::test]
+async fn half_a_body_of_http_2_never_passes_for_a_whole_one() {
+    let bed = Bed::new().await;
+    let listener = bed.played("").await;
+    let (mut client, driver) = h2::client::handshake(bed.client("").await.0).await.unwrap();
+    tokio::spawn(driver);
+    let (_answer, mut upload) = client.send_request(http::Request::post("http://a/").body(()).unwrap(), false).unwrap();
+    upload.send_data("half".into(), false).unwrap();
+    let mut replica = Wire::accept(&listener).await;
+    replica.head().await.unwrap();
+    assert_eq!(replica.chunk().await.unwrap(), b"half");
+    upload.send_reset(h2::Reason::NO_ERROR);
+    assert_eq!(replica.chunk().await, None);
+
+    bed.serve("web", &["http://a,protocol=h2c"], &[1]);
+    let mut client = bed.client(GET).await;
+    let mut replica = h2::server::handshake(Wire::accept(&listener).await.0).await.unwrap();
+    let (_, mut answer) = replica.accept().await.unwrap().unwrap();
+    tokio::spawn(async move { replica.accept().await.map(drop) });
+    let mut body = answer.send_response(http::Response::new(()), false).unwrap();
+    body.send_data("half".into(), false).unwrap();
+    client.head().await.unwrap();
+    assert_eq!(client.chunk().await.unwrap(), b"half");
+    body.send_reset(h2::Reason::NO_ERROR);
+    assert_eq!(client.chunk().await, None);
+}

@@ -61,6 +61,7 @@ async fn requests_wait_for_a_replica_but_not_all_and_not_in_vain() {
     assert!(client.is_silent().await);
     assert_eq!(status(&bed.get("a", "").await), 503);
     bed.serve("web", &["http://a"], &[1, 2]);
+    until(|| bed.router.traffic(&[]).iter().filter(|it| it.retries > 0).count() == 2).await;
     assert!(client.is_silent().await, "they do not listen yet");
     bed.echo(2).await;
     assert_eq!(status(&client.hear().await), 200);
@@ -70,7 +71,7 @@ async fn requests_wait_for_a_replica_but_not_all_and_not_in_vain() {
     assert_eq!(status(&bed.get("a", "").await), 503);
     assert_eq!(
         bed.router.traffic(&[]).iter().map(|it| (it.revision, it.answers.errors(), it.held)).collect::<Vec<_>>(),
-        [(0, 2, 0), (2, 0, 1)]
+        [(0, 2, 0), (1, 0, 0), (2, 0, 1)]
     );
 }
 
