@@ -117,12 +117,14 @@ fn leans_on(view: &View, name: &str, wildcard: &str) -> bool {
     !is_lost && (until.is_some() || good_until(view, name).is_none())
 }
 
-/// A name's own takes the place of an imported one of that name. So it comes last of all names that this serves.
+/// A name's own takes the place of an imported one of that name. So it comes last of all names that this serves, but an hour before its end.
 fn shared_until(view: &View, name: &str, names: &BTreeSet<&str>) -> Option<Timestamp> {
     let certificate = of(view, name)?;
     let imported = certificate.issued.as_ref().filter(|issued| issued.renewal.is_none() && issued.names.len() > 1)?;
-    let needs_it = |other: &&str| *other != name && certificate.covers(other) && good_until(view, other) <= Some(imported.until);
-    names.iter().any(needs_it).then_some(imported.until)
+    let has_another = |other: &str| other == name || good_until(view, other) > Some(imported.until);
+    let needs_it =
+        |other: &&str| certificate.covers(other) && !has_another(other) && !wildcard_of(other).is_some_and(|it| has_another(&it));
+    names.iter().any(needs_it).then(|| imported.since.plus(imported.until.since(imported.since).saturating_sub(HOUR)))
 }
 
 fn names(view: &View) -> BTreeSet<&str> {

@@ -135,7 +135,7 @@ impl Guest {
         stream.unread = [unread, stream.unread].concat().into();
         match ended {
             None => return Some(stream),
-            Some(Ok(())) if stream.unread.is_empty() && self.patience.is_at_rest() => {}
+            Some(Ok(())) if stream.unread.is_empty() && self.patience.is_at_rest() && !self.router.retired.is_cancelled() => {}
             Some(_) => drop(timeout(LINGER, stream.linger()).await),
         }
         None

@@ -86,8 +86,14 @@ impl<'a> Visit<'a> {
             return Err(if is_served { redirect(&head, &head.url(Scheme::Https), true) } else { Refusal::UNCERTIFIED.response() }.into());
         }
         let entry = found.ok_or_else(|| Refusal::NO_ROUTE.response())?.clone();
-        let other = head.loosely().map_err(Refusal::response)?.and_then(|loose| table.find(head.scheme, &loose));
-        if other.is_some_and(|other| !other.way.steps.is_empty() && !Arc::ptr_eq(&other.way, &entry.way)) {
+        let is_barred = |loose: Head| match table.find(head.scheme, &loose) {
+            Some(other) if Arc::ptr_eq(&other.way, &entry.way) => false,
+            other => {
+                other.is_some_and(|other| !other.way.steps.is_empty())
+                    || entry.way.route.rule.as_ref().is_some_and(|rule| rule.contains('!'))
+            }
+        };
+        if head.loosely().map_err(Refusal::response)?.is_some_and(is_barred) {
             return Err(Refusal::unclear("a server may read its path as that of another route").response().into());
         }
         Ok(Self { router, entry, upload: Upload::new(body, &router.limits, &head), head })

@@ -98,10 +98,10 @@ fn all_names_of_an_imported_one_have_their_own_before_it_ends() {
     let (mut both, mut own) = (issued("a.x", None), issued("b.x", Some(Issuer::USUAL)));
     both.issued.as_mut().unwrap().names.extend(["b.x", "unused.x"].map(Into::into));
     keep(&mut bed, "a.x", Content::Certificate(both.into()));
-    assert_eq!(chores(&bed), ["Order b.x on 89", "Order a.x on 90"]);
+    assert_eq!(chores(&bed), ["Order b.x on 89", "Order a.x on 89"]);
     own.issued.as_mut().unwrap().until = day(179);
     keep(&mut bed, "b.x", Content::Certificate(own.into()));
-    assert_eq!(chores(&bed)[0], "Order a.x on 89");
+    assert_eq!(agenda(&bed.view(), day(1))[0], (day(89), "a.x".to_owned(), Chore::Order));
 }
 
 #[test]

@@ -20,6 +20,10 @@ use crate::validate::Problem;
 /// The names that entry points have in most files.
 const ENTRY_POINTS: [(&str, Scheme); 4] =
     [("web", Scheme::Http), ("http", Scheme::Http), ("websecure", Scheme::Https), ("https", Scheme::Https)];
+/// Traefik's service that answers nothing, for routers that only redirect or block.
+const NOBODY: &str = "noop@internal";
+/// What a router may say that has no effect here. Any other word is mistyped, and may have been meant as a guard.
+const HARMLESS: [&str; 2] = [".observability.", ".rulesyntax"];
 
 /// What the labels of one service come to.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -58,8 +62,8 @@ pub fn honour(view: &View, spec: &mut ServiceSpec, stack: Option<&[ServiceSpec]>
 #[must_use]
 pub fn read(spec: &ServiceSpec, siblings: &[&ServiceSpec], routing: &Routing) -> Read {
     let sheet = Sheet::of(spec);
-    if sheet.flag("enable") == Some(false) {
-        return Read { notes: vec!["traefik.enable=false: its labels give no route".to_owned()], ..Read::default() };
+    if let Some(word) = sheet.get("enable").filter(|word| !["true", "t", "1"].contains(&word.to_lowercase().as_str())) {
+        return Read { notes: vec![format!("traefik.enable={word}: its labels give no route")], ..Read::default() };
     }
     if let Some(problem) = first::refusal(&sheet, &spec.name) {
         return Read { problems: vec![problem], ..Read::default() };
@@ -87,16 +91,24 @@ struct Reader<'a> {
     sheet: &'a Sheet,
     siblings: &'a [Sheet],
     routing: &'a Routing,
-    /// Each route, and whether its router is for its port alone.
-    made: Vec<(Route, bool)>,
+    made: Vec<(Route, Meant)>,
     read: Read,
+}
+
+/// How surely a router is for the port of a route. Only a file of Traefik's says whether one without `tls` gets it from its entry point.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Meant {
+    /// For port 443, unless another router is for that alone: many files have one for all entry points that sends clients there.
+    Perhaps,
+    Too,
+    Alone,
 }
 
 impl Reader<'_> {
     fn router(&mut self, name: &str) -> Result<(), String> {
         let (sheet, key) = (self.sheet, |rest: &str| format!("http.routers.{name}.{rest}"));
         let service = sheet.get(&key("service"));
-        if let Some(own) = service.filter(|service| service.ends_with("@internal") && *service != "noop@internal") {
+        if let Some(own) = service.filter(|service| service.ends_with("@internal") && *service != NOBODY) {
             self.read.notes.push(format!("router {name} leads to {own}, a page of Traefik itself: there is none, see cluster route ls"));
             return Ok(());
         }
@@ -113,22 +125,43 @@ impl Reader<'_> {
         for middleware in sheet.list(&key("middlewares")) {
             self.middleware(&middleware, &mut route.chain.0, &mut Vec::new())?;
         }
-        self.service(service.filter(|service| *service != "noop@internal"), &mut route)?;
-        let (schemes, hosts) = (self.schemes(name)?, rule.hosts().unwrap_or_else(|| [ANY_HOST].into()));
+        let mut schemes = self.schemes(name)?;
+        let sends_on = self.routing.expand(&route.chain).any(|step| matches!(step, Middleware::ToHttps { .. }));
+        if service == Some(NOBODY) {
+            schemes.truncate(if sends_on { 1 } else { Scheme::ALL.len() });
+            route.chain.0.push(Middleware::Deny(["0.0.0.0/0", "::/0"].into_iter().flat_map(str::parse).collect()));
+        } else {
+            self.service(service, &mut route)?;
+        }
+        if let Some(unknown) = sheet.unread(&key("")).iter().find(|key| !HARMLESS.iter().any(|word| key.contains(word))) {
+            return Err(format!(
+                "{unknown} is no label of Traefik's: a router has rule, entrypoints, middlewares, service, priority and tls"
+            ));
+        }
+        let yields = (sends_on || sheet.list(&key("entrypoints")).is_empty()) && !self.routing.expand(&route.chain).any(guards);
+        let hosts = rule.hosts().unwrap_or_else(|| [ANY_HOST].into());
         for scheme in schemes.iter().copied() {
-            self.made.extend(hosts.iter().map(|host| (Route { scheme, host: (*host).to_owned(), ..route.clone() }, schemes.len() == 1)));
+            let meant = match scheme {
+                _ if schemes.len() == 1 => Meant::Alone,
+                Scheme::Https if yields => Meant::Perhaps,
+                _ => Meant::Too,
+            };
+            self.made.extend(hosts.iter().map(|host| (Route { scheme, host: (*host).to_owned(), ..route.clone() }, meant)));
         }
         Ok(())
     }
 
-    /// Many files have a router for all entry points that sends clients to one with TLS. On port 443 that one counts; else the priority decides.
+    /// Of two routers that want the same, the priority decides.
     fn finish(mut self) -> Read {
-        self.made.sort_by_key(|(route, is_alone)| Reverse((*is_alone && route.scheme == Scheme::Https, route.priority)));
+        if self.made.iter().any(|(route, meant)| (route.scheme, *meant) == (Scheme::Https, Meant::Alone)) {
+            self.made.retain(|(_, meant)| *meant != Meant::Perhaps);
+        }
+        self.made.sort_by_key(|(route, meant)| Reverse((route.priority, *meant)));
         let mut taken = BTreeSet::new();
-        for (route, is_alone) in &self.made {
+        for (route, _) in &self.made {
             if taken.insert(route.claim()) {
                 self.read.routes.push(route.clone());
-            } else if *is_alone {
+            } else {
                 self.read.notes.push(format!(
                     "router {} gets nothing of {}: another one has the same",
                     route.label.as_deref().unwrap_or_default(),
@@ -190,6 +223,10 @@ impl Reader<'_> {
         self.read.notes.push(format!("no label says loadbalancer.server.port: requests go to port {port}"));
         port
     }
+}
+
+fn guards(middleware: &Middleware) -> bool {
+    matches!(middleware, Middleware::BasicAuth(_) | Middleware::ForwardAuth(..) | Middleware::Allow(_) | Middleware::Deny(_))
 }
 
 /// A name without the provider behind its `@`.

@@ -67,18 +67,14 @@ fn a_stack_is_served_and_seen_and_leaves_nothing() {
 
 #[test]
 fn a_daemon_whose_disk_was_full_takes_no_guard_from_its_router() {
-    const FOLDER: &str = "/var/lib/cluster/network";
     let mut lab = Lab::in_the_world(&["m1"], &["w1"], &[]);
     lab.must("m1", &["service", "create", "--name", "web", "--route", "http://shop.test", "site"]);
     lab.until_served(&["w1"], "http://shop.test");
-    let fill = format!(
-        "cp -a {FOLDER} /run/kept && mount -t tmpfs -o size=1m full {FOLDER} && cp -a /run/kept/* {FOLDER} && cat /dev/zero >{FOLDER}/zeros"
-    );
-    let filled = lab.shell("w1", &fill);
-    assert!(filled.err.contains("No space"), "{filled:?}");
+    assert_eq!(lab.shell("w1", "ln -s /dev/full /var/lib/cluster/network/view.new").code, 0);
     lab.must("m1", &["service", "update", "--route-add", "http://shop.test,deny=0.0.0.0/0", "web"]);
     let is_guarded = |lab: &Lab| lab.fetch("w1", "http://shop.test").out.contains("not open to your address");
     lab.until("the guard stands", || is_guarded(&lab).then_some(()));
+    assert!(lab.logs().contains("No space left"));
     ["m1", "w1"].iter().for_each(|host| lab.kill_daemon(host, "KILL"));
     lab.start("w1");
     assert!((0..30).all(|_| is_guarded(&lab)));

@@ -38,6 +38,22 @@ fn routers_become_routes() {
 }
 
 #[test]
+fn nothing_is_more_open_than_its_labels_say() {
+    let known = "http.middlewares.up.redirectscheme.scheme=https; http.middlewares.in.basicauth.users=a:b; http.routers.r.tls=true";
+    for (labels, there, missing) in [
+        ("P.rule=Host(`b.example`); P.middlewares=up", "http://b.example", "https://b.example"),
+        ("P.rule=Host(`a.example`); P.middlewares=in; P.priority=99", "https://a.example,priority=99,label=p,basic-auth", "label=r"),
+        ("P.rule=Host(`b.example`); P.service=noop@internal", "label=p,deny=0.0.0.0/0 ::/0", "refused"),
+        ("P.rule=PathPrefix(`/`); P.service=noop@internal; P.middlewares=up", "http://*", "https://*"),
+        ("P.rule=Host(`b.example`); P.middleware=in", "refused: traefik.http.routers.p.middleware is no", "b.example"),
+        ("enable=", "give no route", "a.example"),
+    ] {
+        let said = said(&format!("{RULE}; {known}; {}", labels.replace("P.", "http.routers.p.")));
+        assert!(said.contains(there) && !said.contains(missing), "{said}");
+    }
+}
+
+#[test]
 fn middlewares_become_options_or_refuse_the_route() {
     for (labels, end) in [
         ("M.chain.middlewares=zip@docker, auth@file", "label=r,compress,use=auth"),

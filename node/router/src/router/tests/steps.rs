@@ -51,6 +51,10 @@ async fn no_spelling_goes_round_a_guard() {
     for path in ["api@admin", "a%2Fb;c%20"] {
         assert!(bed.get(&format!("a/{path}"), "").await.contains(&format!("GET /{path} ")), "{path}");
     }
+    bed.serve("web", &["http://a,rule=!PathPrefix(`/api/admin`)"], &[1]);
+    for (place, wanted) in [("a/api/admin", 404), ("a/api%2Fadmin", 400), ("a/api%2Fother", 200)] {
+        assert_eq!(status(&bed.get(place, "").await), wanted, "{place}");
+    }
 }
 
 #[tokio::test]
