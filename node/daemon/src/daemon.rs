@@ -29,7 +29,7 @@ use crate::keyring::Keyring;
 use crate::local::Local;
 use crate::lock::Freed;
 use crate::member::Member;
-use crate::{bequest, containers, leave, lock, machine, metrics, renewal, socket};
+use crate::{bequest, containers, docker, leave, lock, machine, metrics, renewal, socket};
 
 /// What the socket answers for the managers' part while this node is none.
 fn no_manager() -> Status {
@@ -136,6 +136,8 @@ async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<Ending, D
     let keyring = Keyring::open(&config.data_dir).map_err(DaemonError::host("reading this manager's keyring"))?;
     let identities = IdentityStore::new(&config.data_dir, &keyring);
     let host = Host { config, containers, identities, keyring, control: Gate::closed(no_manager) };
+    // Before the lock: `docker swarm unlock` opens it too.
+    let _docker = docker::open(&host).await?;
     if let Some(ending) = open(&host, &listener, key).await? {
         return Ok(ending);
     }

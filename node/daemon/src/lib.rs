@@ -13,6 +13,7 @@ mod containers;
 mod daemon;
 mod data_path;
 mod dial;
+mod docker;
 pub mod error;
 mod gate;
 mod generic;

@@ -38,10 +38,17 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "cluster-registry",
             "cluster-router",
             "cluster-runtime",
+            "cluster-plain",
+            "cluster-client",
+            "cluster-docker",
             "cluster-agent",
         ],
     ),
     ("cluster-build", &["cluster-types", "cluster-dockerfile", "cluster-image", "cluster-runtime"]),
+    // Containers of no service: no manager hears of them.
+    ("cluster-plain", &["cluster-types", "cluster-image", "cluster-network", "cluster-runtime"]),
+    // A front end that the daemon serves. It reaches the cluster as any client does.
+    ("cluster-docker", &["cluster-types", "cluster-api", "cluster-client", "cluster-dockerfile", "cluster-plain", "cluster-runtime"]),
     ("cluster-compose", &["cluster-types"]),
     ("cluster-dockerfile", &["cluster-types"]),
     // No daemon: the daemon may serve front ends itself.

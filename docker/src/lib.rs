@@ -1,0 +1,15 @@
+//! Docker's Engine API: what the `docker` command, Compose and their kin say to a daemon, answered by a cluster.
+//!
+//! It translates, and decides nothing. What is the cluster's it asks of this host's daemon, as any client does; plain containers are
+//! `cluster-plain`'s. The daemon serves it. `endpoints` has one line for each call; a folder has the calls of one noun.
+
+mod endpoints;
+mod engine;
+mod image;
+mod swarm;
+mod system;
+mod wire;
+
+pub use endpoints::Access;
+pub use engine::Engine;
+pub use wire::{serve, serve_connection};

@@ -1,0 +1,18 @@
+//! HTTP as docker's clients speak it: versions in paths, their booleans and filters, errors, streams and connections that are taken over.
+//!
+//! It knows no noun of the API. The endpoints get a [`Call`] and give an [`Answer`].
+
+mod call;
+mod fault;
+mod filters;
+pub(crate) mod frame;
+pub(crate) mod reply;
+mod server;
+mod version;
+
+pub(crate) use call::{Call, nanoseconds};
+pub(crate) use fault::Fault;
+pub(crate) use filters::Filters;
+pub(crate) use reply::Answer;
+pub use server::{serve, serve_connection};
+pub(crate) use version::Version;

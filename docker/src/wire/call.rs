@@ -1,0 +1,147 @@
+//! One request, as an endpoint reads it.
+
+use std::io;
+use std::str::FromStr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
+use http::request::Parts;
+use http::{HeaderMap, header};
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use hyper::upgrade::OnUpgrade;
+use serde::de::DeserializeOwned;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::{Fault, Filters, Version};
+use crate::endpoints::Access;
+
+/// Bytes of a body of JSON. A config has up to a megabyte, and a third more in base64.
+const JSON_BYTES: usize = 4 << 20;
+/// How long a client may pause within such a body, and how long all of it may take.
+const JSON_PAUSE: Duration = Duration::from_millis(900);
+const JSON_TIME: Duration = Duration::from_secs(30);
+
+/// See the module.
+pub(crate) struct Call {
+    pub(crate) version: Version,
+    /// What the path names: an id or a name.
+    pub(crate) object: String,
+    /// What the caller may do.
+    pub(crate) access: Access,
+    pub(crate) headers: HeaderMap,
+    /// Cancelled when the client has closed its connection. One that only sends no more is not gone.
+    pub(crate) gone: CancellationToken,
+    query: Vec<(String, String)>,
+    body: Option<Incoming>,
+    upgrade: Option<OnUpgrade>,
+}
+
+impl Call {
+    pub(super) fn new(
+        (mut head, body): (Parts, Incoming),
+        version: Version,
+        object: &str,
+        access: Access,
+        gone: CancellationToken,
+    ) -> Self {
+        let query = form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes()).into_owned().collect();
+        let upgrade = head.extensions.remove::<OnUpgrade>().filter(|_| head.headers.contains_key(header::UPGRADE));
+        Self { version, object: object.to_owned(), access, headers: head.headers, gone, query, body: Some(body), upgrade }
+    }
+
+    /// A parameter; empty when it is not there.
+    pub(crate) fn text(&self, key: &str) -> &str {
+        self.query.iter().find(|(name, _)| name == key).map_or("", |(_, value)| value)
+    }
+
+    /// A parameter that may be given several times.
+    pub(crate) fn texts(&self, key: &str) -> Vec<String> {
+        self.query.iter().filter(|(name, _)| name == key).map(|(_, value)| value.clone()).collect()
+    }
+
+    /// Everything is true to docker but a few words.
+    pub(crate) fn flag(&self, key: &str) -> bool {
+        !["", "0", "no", "false", "none"].iter().any(|no| self.text(key).trim().eq_ignore_ascii_case(no))
+    }
+
+    /// A parameter that is a number, if it is there.
+    pub(crate) fn number<T: FromStr>(&self, key: &str) -> Result<Option<T>, Fault> {
+        let given = Some(self.text(key)).filter(|text| !text.is_empty());
+        given.map(|text| text.parse().map_err(|_| Fault::bad(format!("invalid value for {key}: {text:?} is not a number")))).transpose()
+    }
+
+    /// A parameter that is a moment, `SECONDS[.FRACTION]`, in nanoseconds since the epoch. Zero is none.
+    pub(crate) fn moment(&self, key: &str) -> Result<Option<u64>, Fault> {
+        let given = Some(self.text(key)).filter(|text| !text.is_empty());
+        let read = |text| nanoseconds(text).ok_or_else(|| Fault::bad(format!("invalid value for {key}: {text:?} is not a time")));
+        Ok(given.map(read).transpose()?.filter(|moment| *moment > 0))
+    }
+
+    /// Its filters, which may have these keys.
+    pub(crate) fn filters(&self, known: &[&str]) -> Result<Filters, Fault> {
+        Filters::read(self.text("filters"), known)
+    }
+
+    pub(crate) fn header(&self, name: &str) -> &str {
+        self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+    }
+
+    /// Its body, which is JSON. None at all is an empty object.
+    pub(crate) async fn json<T: DeserializeOwned>(&mut self) -> Result<T, Fault> {
+        let large = || Fault::bad(format!("the request has more than {} MiB of JSON", JSON_BYTES >> 20));
+        if self.header("content-length").parse().is_ok_and(|length: usize| length > JSON_BYTES) {
+            return Err(large());
+        }
+        let stalled = |_| Fault::bad("the request's body stopped before its end");
+        let (mut pieces, mut bytes) = (self.body(), Vec::new());
+        let read = async {
+            while let Some(piece) = timeout(JSON_PAUSE, pieces.try_next()).await.map_err(stalled)?.map_err(Fault::bad)? {
+                bytes.extend_from_slice(&piece);
+                if bytes.len() > JSON_BYTES {
+                    return Err(large());
+                }
+            }
+            Ok(())
+        };
+        timeout(JSON_TIME, read).await.map_err(stalled)??;
+        let text = if matches!(bytes.trim_ascii(), b"" | b"null") { b"{}" } else { bytes.as_slice() };
+        serde_json::from_slice(text).map_err(|error| Fault::bad(format!("invalid JSON: {error}")))
+    }
+
+    /// Its body as it comes, of any size.
+    pub(crate) fn body(&mut self) -> BoxStream<'static, io::Result<Bytes>> {
+        futures::stream::iter(self.body.take()).flat_map(|body| body.into_data_stream()).map_err(io::Error::other).boxed()
+    }
+
+    /// The connection itself, once `reply::switching` is sent; none when the client has not asked for that.
+    pub(crate) fn upgrade(&mut self) -> Option<OnUpgrade> {
+        self.upgrade.take()
+    }
+}
+
+/// `SECONDS[.FRACTION]` in nanoseconds.
+pub(crate) fn nanoseconds(text: &str) -> Option<u64> {
+    let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let fraction: u64 = format!("{fraction:0<9.9}").parse().ok()?;
+    // Go's zero time is long before the epoch.
+    let seconds = u64::try_from(seconds.parse::<i64>().ok()?).unwrap_or_default();
+    Some(seconds.saturating_mul(1_000_000_000).saturating_add(fraction))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_moment_has_seconds_and_maybe_a_fraction() {
+        assert_eq!(
+            ["7", "7.5", "7.000000001", "-62135596800"].map(nanoseconds),
+            [7_000_000_000, 7_500_000_000, 7_000_000_001, 0].map(Some)
+        );
+        assert_eq!(["", "x", "7.x"].map(nanoseconds), [None; 3]);
+    }
+}

@@ -1,0 +1,84 @@
+//! The `filters` of a list, in both forms that clients send: `{"label":{"a=b":true}}` and `{"label":["a=b"]}`.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+
+use super::Fault;
+
+/// Keys with their values. One value of each key must fit, but all of `label`.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Filters(BTreeMap<String, Vec<String>>);
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Values {
+    Set(BTreeMap<String, bool>),
+    List(Vec<String>),
+}
+
+impl Filters {
+    /// Reads them. A key that is not among `known` is refused: a filter that is passed over would list, or prune, too much.
+    pub(crate) fn read(text: &str, known: &[&str]) -> Result<Self, Fault> {
+        let read = if text.is_empty() { Ok(None) } else { serde_json::from_str::<Option<BTreeMap<String, Values>>>(text) };
+        let read = read.map_err(|_| Fault::bad("invalid filter"))?.unwrap_or_default();
+        if let Some(key) = read.keys().find(|key| !known.contains(&key.as_str())) {
+            return Err(Fault::bad(format!("invalid filter '{key}'")));
+        }
+        let listed = |values| match values {
+            Values::Set(set) => set.into_keys().collect(),
+            Values::List(list) => list,
+        };
+        Ok(Self(read.into_iter().map(|(key, values)| (key, listed(values))).collect()))
+    }
+
+    pub(crate) fn values(&self, key: &str) -> &[String] {
+        self.0.get(key).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether the key is not asked for, or one of its values fits.
+    pub(crate) fn allows(&self, key: &str, fits: impl Fn(&str) -> bool) -> bool {
+        let values = self.values(key);
+        values.is_empty() || values.iter().any(|value| fits(value))
+    }
+
+    /// A key that is true or false.
+    pub(crate) fn flag(&self, key: &str) -> Result<Option<bool>, Fault> {
+        match self.values(key).first().map(String::as_str) {
+            None => Ok(None),
+            Some("true" | "True" | "1") => Ok(Some(true)),
+            Some("false" | "False" | "0") => Ok(Some(false)),
+            Some(other) => Err(Fault::bad(format!("invalid filter '{key}={other}'"))),
+        }
+    }
+
+    /// Whether these labels have all of `label`, and not all of `label!`.
+    pub(crate) fn allows_labels(&self, labels: &BTreeMap<String, String>) -> bool {
+        self.has_all("label", labels) && (self.values("label!").is_empty() || !self.has_all("label!", labels))
+    }
+
+    /// Whether labels have each value of a key: `NAME` or `NAME=VALUE`.
+    pub(crate) fn has_all(&self, key: &str, labels: &BTreeMap<String, String>) -> bool {
+        self.values(key).iter().all(|wanted| match wanted.split_once('=') {
+            Some((name, value)) => labels.get(name).is_some_and(|has| has == value),
+            None => labels.contains_key(wanted),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_forms_mean_the_same_and_all_labels_must_fit() {
+        let read = |text| Filters::read(text, &["label", "label!", "name"]);
+        let filters = read(r#"{"label":{"a=1":true,"b":true},"name":{"x":true,"y":true}}"#).unwrap();
+        assert_eq!(Ok(&filters), read(r#"{"label":["a=1","b"],"name":["x","y"]}"#).as_ref());
+        let labels = |pairs: &[(&str, &str)]| pairs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
+        assert!(filters.allows_labels(&labels(&[("a", "1"), ("b", "")])) && !filters.allows_labels(&labels(&[("a", "1")])));
+        assert!(filters.allows("name", |name| name == "y") && !filters.allows("name", |name| name == "z"));
+        assert!(!read(r#"{"label!":["keep"]}"#).unwrap().allows_labels(&labels(&[("keep", "")])));
+        assert_eq!(read(r#"{"lable":["a"]}"#).unwrap_err().message, "invalid filter 'lable'");
+    }
+}

@@ -1,0 +1,59 @@
+//! The version of the API that a request names at the front of its path.
+
+use std::fmt;
+
+use super::Fault;
+
+/// The number behind `1.`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Version(pub(crate) u32);
+
+impl Version {
+    /// What is advertised, and meant by a path without one.
+    pub(crate) const OWN: Self = Self(50);
+    /// The oldest one whose differences are known here.
+    pub(crate) const OLDEST: Self = Self(40);
+    /// Programs with a fixed old version, such as Traefik 2, ask for nothing that has changed since: they are answered as the oldest.
+    const LEAST: Self = Self(24);
+    /// Clients that do not negotiate send their own. Up to this one they have added fields alone.
+    const MOST: Self = Self(56);
+
+    /// The version of a path, and the path without it.
+    pub(crate) fn split(path: &str) -> Result<(Self, &str), Fault> {
+        let is_number = |text: &&str| text.contains('.') && text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+        let Some(text) = path.strip_prefix("/v").and_then(|rest| rest.split('/').next()).filter(is_number) else {
+            return Ok((Self::OWN, path));
+        };
+        let newer = || Fault::bad(format!("client version {text} is too new. Maximum supported API version is {}", Self::OWN));
+        let version = Self(text.strip_prefix("1.").and_then(|minor| minor.parse().ok()).ok_or_else(newer)?);
+        if version < Self::LEAST {
+            let advice = "please upgrade your client to a newer version";
+            return Err(Fault::bad(format!(
+                "client version {text} is too old. Minimum supported API version is {}, {advice}",
+                Self::OLDEST
+            )));
+        }
+        if version > Self::MOST { Err(newer()) } else { Ok((version, &path[text.len() + 2..])) }
+    }
+}
+
+impl fmt::Display for Version {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "1.{}", self.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_may_begin_with_a_version() {
+        assert_eq!(Version::split("/v1.41/info"), Ok((Version(41), "/info")));
+        assert_eq!(Version::split("/version"), Ok((Version::OWN, "/version")));
+        assert_eq!(Version::split("/volumes/1.2"), Ok((Version::OWN, "/volumes/1.2")));
+        for path in ["/v1.12/info", "/v1.99/info", "/v2.0/info", "/v1./info"] {
+            assert_eq!(Version::split(path).unwrap_err().status, 400, "{path}");
+        }
+    }
+}
