@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 
 use crate::engine::Engine;
 use crate::wire::{Answer, Call};
-use crate::{image, swarm, system};
+use crate::{container, exec, image, network, swarm, system, volume};
 
 /// What a caller may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,7 +41,9 @@ pub(crate) use endpoints;
 
 /// All of them.
 pub(crate) fn all() -> impl Iterator<Item = &'static Endpoint> {
-    [system::ENDPOINTS, image::ENDPOINTS, swarm::ENDPOINTS].into_iter().flatten()
+    [system::ENDPOINTS, container::ENDPOINTS, exec::ENDPOINTS, network::ENDPOINTS, volume::ENDPOINTS, image::ENDPOINTS, swarm::ENDPOINTS]
+        .into_iter()
+        .flatten()
 }
 
 /// The first endpoint that fits, and what stands in the path for its object.

@@ -3,13 +3,18 @@
 //! It translates, and decides nothing. What is the cluster's it asks of this host's daemon, as any client does; plain containers are
 //! `cluster-plain`'s. The daemon serves it. `endpoints` has one line for each call; a folder has the calls of one noun.
 
+mod container;
 mod endpoints;
 mod engine;
+mod events;
+mod exec;
 mod image;
+mod network;
 mod swarm;
 mod system;
+mod volume;
 mod wire;
 
 pub use endpoints::Access;
-pub use engine::Engine;
+pub use engine::{Commit, Engine};
 pub use wire::{serve, serve_connection};

@@ -1,16 +1,127 @@
-//! What a client asks before all else: whether somebody is there, and who.
+//! What a client asks of the daemon as a whole: whether it is there, what it is, and what is on its disk.
 
 use std::sync::Arc;
 
+use cluster_api::pb;
+use cluster_client::answer;
+use cluster_plain::{Phase, now_ns};
+use cluster_types::LogDriver;
+use http::HeaderValue;
+use serde_json::{Value, json};
+
 use crate::endpoints::{Endpoint, endpoints};
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, reply};
+use crate::wire::{Answer, Call, Fault, Version, go, reply};
+use crate::{container, events, image, swarm, volume};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     HEAD "/_ping" Read => ping,
     GET "/_ping" Read => ping,
+    GET "/version" Read => version,
+    GET "/info" Read => info,
+    GET "/events" Read => events::events,
+    GET "/system/df" Read => disk,
+    GET "/plugins" Read => plugins,
+    GET "/plugins/{name}/json" Read => plugin,
+    POST "/plugins/{name}" Full => refuse_plugin,
+    GET "/plugins/privileges" Full => refuse_plugin,
 };
 
-async fn ping(_: &Arc<Engine>, _: Call) -> Answer {
-    Ok(reply::whole("text/plain; charset=utf-8", "OK".into()))
+/// As Go names it.
+pub(crate) const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
+/// The Engine whose API this is. Some clients go by this number, and not by that of the API.
+const ENGINE: &str = "28.2.2";
+
+/// What this host has.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Machine {
+    pub(crate) cpus: u64,
+    /// Bytes.
+    pub(crate) memory: u64,
+}
+
+impl Machine {
+    pub(crate) fn read() -> Self {
+        let kilobytes = setting("/proc/meminfo", "MemTotal:").split_whitespace().next().and_then(|number| number.parse::<u64>().ok());
+        Self { cpus: std::thread::available_parallelism().map_or(1, |cpus| cpus.get() as u64), memory: kilobytes.unwrap_or_default() << 10 }
+    }
+}
+
+/// The rest of the first line of a file that begins so.
+fn setting(file: &str, key: &str) -> String {
+    let text = std::fs::read_to_string(file).unwrap_or_default();
+    text.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default().trim_matches('"').to_owned()
+}
+
+fn kernel() -> String {
+    setting("/proc/sys/kernel/osrelease", "")
+}
+
+async fn ping(engine: &Arc<Engine>, _: Call) -> Answer {
+    let mut reply = reply::whole("text/plain; charset=utf-8", "OK".into());
+    for (name, value) in
+        [("swarm", swarm::state(engine).await), ("builder-version", "2"), ("cache-control", "no-cache, no-store, must-revalidate")]
+    {
+        reply.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    Ok(reply)
+}
+
+async fn version(_: &Arc<Engine>, _: Call) -> Answer {
+    let details = json!({
+        "ApiVersion": Version::OWN.to_string(), "MinAPIVersion": Version::OLDEST.to_string(), "Os": "linux", "Arch": ARCHITECTURE,
+        "KernelVersion": kernel(), "GitCommit": "", "GoVersion": "", "BuildTime": "",
+    });
+    let ours = concat!("cluster ", env!("CARGO_PKG_VERSION"));
+    let parts =
+        json!([{ "Name": "Engine", "Version": ENGINE, "Details": go::overlaid(details.clone(), &json!({ "Experimental": "false" })) }]);
+    reply::json(&go::overlaid(details, &json!({ "Version": ENGINE, "Platform": { "Name": ours }, "Components": parts })))
+}
+
+async fn info(engine: &Arc<Engine>, _: Call) -> Answer {
+    let containers = futures::future::OptionFuture::from(engine.plain().ok().map(|plain| plain.list())).await.unwrap_or_default();
+    let count = |is_so: fn(Phase) -> bool| containers.iter().filter(|container| is_so(container.state.phase)).count();
+    let (machine, is_unified) = (Machine::read(), std::path::Path::new("/sys/fs/cgroup/cgroup.controllers").exists());
+    reply::json(&json!({
+        "ID": setting("/etc/machine-id", ""), "Name": setting("/proc/sys/kernel/hostname", ""), "ServerVersion": ENGINE, "Swarm": swarm::info(engine).await,
+        "Containers": containers.len(), "ContainersRunning": count(|phase| phase.is_up() && phase != Phase::Paused),
+        "ContainersPaused": count(|phase| phase == Phase::Paused), "ContainersStopped": count(|phase| !phase.is_up()),
+        "Images": engine.plain().map_or(0, |plain| plain.image_count()), "Driver": "overlay2", "DriverStatus": [], "LoggingDriver": "json-file",
+        "Plugins": { "Volume": ["local"], "Network": ["bridge", "host", "null", "overlay"], "Authorization": null, "Log": LogDriver::ALL.map(LogDriver::word) },
+        "CgroupDriver": "cgroupfs", "CgroupVersion": if is_unified { "2" } else { "1" }, "MemoryLimit": true, "SwapLimit": true, "CpuCfsPeriod": true,
+        "CpuCfsQuota": true, "CPUShares": true, "CPUSet": true, "PidsLimit": true, "IPv4Forwarding": true, "OomKillDisable": false, "Debug": false,
+        "KernelVersion": kernel(), "OperatingSystem": setting("/etc/os-release", "PRETTY_NAME="), "OSType": "linux", "Architecture": std::env::consts::ARCH,
+        "NCPU": machine.cpus, "MemTotal": machine.memory, "SystemTime": go::time(now_ns()), "Labels": [], "ExperimentalBuild": false,
+        "DockerRootDir": engine.plain().ok().and_then(|plain| plain.runtime().volumes_dir().parent()?.to_str()).unwrap_or_default(),
+        "Runtimes": { "runc": {} }, "DefaultRuntime": "runc", "LiveRestoreEnabled": true, "SecurityOptions": ["name=seccomp,profile=builtin", "name=cgroupns"],
+        "IndexServerAddress": format!("https://index.{}/v1/", cluster_types::DEFAULT_REGISTRY), "Warnings": null,
+        "RegistryConfig": { "InsecureRegistryCIDRs": ["127.0.0.0/8"], "IndexConfigs": {}, "Mirrors": [] },
+    }))
+}
+
+async fn disk(engine: &Arc<Engine>, call: Call) -> Answer {
+    let plain = engine.plain()?;
+    let parts = answer(engine.local()?.get_disk_usage(pb::GetDiskUsageRequest {})).await?.usage.unwrap_or_default().parts;
+    let part = |name: &str| parts.iter().find(|part| part.name == name).cloned().unwrap_or_default();
+    let cached = |thing: pb::DiskThing| json!({ "ID": thing.id, "Type": "regular", "Description": thing.name, "Size": thing.size, "InUse": thing.active, "Shared": false });
+    let (containers, mut images) = (plain.list().await, image::list(engine).await?);
+    for image in &mut images {
+        image["Containers"] = json!(containers.iter().filter(|container| image["Id"] == container.wish.image_id).count());
+    }
+    reply::json(&json!({
+        "LayersSize": part("Images").size, "Images": images, "Containers": container::list::items(plain, &containers, true).await,
+        "Volumes": volume::with_sizes(plain, &call).await, "BuildCache": part("Build Cache").things.into_iter().map(cached).collect::<Value>(),
+    }))
+}
+
+async fn plugins(_: &Arc<Engine>, _: Call) -> Answer {
+    reply::json(&json!([]))
+}
+
+async fn plugin(_: &Arc<Engine>, call: Call) -> Answer {
+    Err(Fault::missing(format!("plugin {:?} not found", call.object)))
+}
+
+async fn refuse_plugin(_: &Arc<Engine>, _: Call) -> Answer {
+    Err(Fault::refused("there are no plugins: volumes mount NFS and CIFS by themselves, and logs go to syslog, journald, gelf or fluentd"))
 }

@@ -6,6 +6,8 @@ mod call;
 mod fault;
 mod filters;
 pub(crate) mod frame;
+pub(crate) mod go;
+pub(crate) mod hijack;
 pub(crate) mod reply;
 mod server;
 mod version;

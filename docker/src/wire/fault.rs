@@ -3,6 +3,7 @@
 use cluster_api::FieldError;
 use cluster_api::status::code;
 use cluster_client::{Cause, Exit, Failure};
+use cluster_plain::PlainError;
 use http::StatusCode;
 
 /// What docker says on a host that is no manager. Clients look for these words.
@@ -80,5 +81,18 @@ impl From<tonic::Status> for Fault {
 impl From<FieldError> for Fault {
     fn from(error: FieldError) -> Self {
         Self::bad(error)
+    }
+}
+
+impl From<PlainError> for Fault {
+    fn from(error: PlainError) -> Self {
+        let status = match error {
+            PlainError::Invalid(_) => StatusCode::BAD_REQUEST,
+            PlainError::Missing(_) => StatusCode::NOT_FOUND,
+            PlainError::Conflict(_) => StatusCode::CONFLICT,
+            PlainError::Forbidden(_) => StatusCode::FORBIDDEN,
+            PlainError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        Self::new(status, error)
     }
 }

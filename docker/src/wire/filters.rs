@@ -52,6 +52,16 @@ impl Filters {
         }
     }
 
+    /// The moment before which a prune takes things, in nanoseconds since the epoch: `until` is a time, or how long ago.
+    pub(crate) fn until(&self, now_ns: u64) -> Result<u64, Fault> {
+        let Some(text) = self.values("until").first() else { return Ok(u64::MAX) };
+        let ago = || Some(i128::from(now_ns) - text.parse::<jiff::SignedDuration>().ok()?.as_nanos());
+        let day = || Some(text.parse::<jiff::civil::DateTime>().ok()?.to_zoned(jiff::tz::TimeZone::system()).ok()?.timestamp());
+        let moment = ago().or_else(|| Some(text.parse::<jiff::Timestamp>().ok().or_else(day)?.as_nanosecond()));
+        let moment = super::nanoseconds(text).or(moment.map(|moment| u64::try_from(moment).unwrap_or_default()));
+        moment.ok_or_else(|| Fault::bad(format!("invalid filter 'until={text}'")))
+    }
+
     /// Whether these labels have all of `label`, and not all of `label!`.
     pub(crate) fn allows_labels(&self, labels: &BTreeMap<String, String>) -> bool {
         self.has_all("label", labels) && (self.values("label!").is_empty() || !self.has_all("label!", labels))

@@ -165,6 +165,7 @@ fn config(step: usize, settings: &Settings, (run, lent): (&Run, &Lent), limits: 
         addresses: Vec::new(),
         generic: Default::default(),
         beside: None,
+        standalone: None,
     }
 }
 

@@ -12,6 +12,9 @@ use crate::{containers, daemon, leave};
 pub async fn clear(config: &DaemonConfig) -> Result<(), DaemonError> {
     let _lock = daemon::lock(config)?;
     let containers = containers::open(config).await?;
+    if let Some(plain) = &containers.plain {
+        plain.clear().await;
+    }
     leave::remove_containers(&containers).await;
     leave::close_ways(&containers).await;
     if let Some(network) = &containers.network {

@@ -7,6 +7,7 @@ use cluster_agent::{DataPath, NoDataPath, NoStore, Store};
 use cluster_build::{Builder, Turns};
 use cluster_image::{ImageStore, StoreConfig};
 use cluster_network::{HostNetwork, NetworkConfig};
+use cluster_plain::{Plain, PlainConfig};
 use cluster_router::Routers;
 use cluster_runtime::{EmbeddedConfig, EmbeddedRuntime, FakeRuntime, LogLimits, Runtime, ShimCommand};
 
@@ -14,7 +15,7 @@ use crate::config::{DaemonConfig, RuntimeKind};
 use crate::data_path::HostDataPath;
 use crate::error::DaemonError;
 use crate::registry::OwnRegistry;
-use crate::{requirements, store};
+use crate::{pool, requirements, store};
 
 /// How often it is looked whether the disk gets full.
 const LOOK_AGAIN: Duration = Duration::from_secs(60);
@@ -28,6 +29,8 @@ pub(crate) struct Containers {
     pub(crate) builder: Option<Builder>,
     /// None with the fake runtime.
     pub(crate) registry: Option<Arc<OwnRegistry>>,
+    /// Those of no service. None with the fake runtime.
+    pub(crate) plain: Option<Arc<Plain>>,
     /// Answers to callers from afar.
     pub(crate) store: Arc<dyn Store>,
     /// None with the fake runtime.
@@ -45,7 +48,7 @@ pub(crate) async fn open(config: &DaemonConfig) -> Result<Containers, DaemonErro
         RuntimeKind::Fake => {
             let runtime = Arc::new(FakeRuntime::default());
             let (store, data_path) = (Arc::new(NoStore), Arc::new(NoDataPath));
-            Ok(Containers { runtime, images: None, builder: None, registry: None, store, network: None, data_path })
+            Ok(Containers { runtime, images: None, builder: None, registry: None, plain: None, store, network: None, data_path })
         }
         RuntimeKind::Embedded => embedded(config).await,
     }
@@ -69,7 +72,10 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
         log: LogLimits::default(),
     };
     let runtime = EmbeddedRuntime::open(settings).await.map_err(DaemonError::host("opening the runtime"))?;
-    // Not before the runtime has found its containers: their images are in use.
+    let (dir, host_subnets) = (config.data_dir.join("plain"), pool::subnets_of_host);
+    let plain = PlainConfig { dir, runtime: runtime.clone(), network: network.clone(), images: images.clone(), host_subnets };
+    let plain = Some(Plain::open(plain).await.map_err(DaemonError::host("finding the plain containers"))?);
+    // Not before all containers are found: their images are in use.
     tokio::spawn(keep_room(images.clone()));
     let data_path = Arc::new(HostDataPath::start(network.clone(), Routers::find(config.socket.with_extension("routers")).await));
     let builder = Builder { images: images.clone(), shim: ShimCommand::default(), tag, turns: Turns::default() };
@@ -81,7 +87,7 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
         socket: config.socket.clone(),
     });
     let (images, builder, registry, network) = (Some(images), Some(builder), Some(registry), Some(network));
-    Ok(Containers { runtime: Arc::new(runtime), images, builder, registry, store, network, data_path })
+    Ok(Containers { runtime: Arc::new(runtime), images, builder, registry, plain, store, network, data_path })
 }
 
 /// Removes unused images while the disk is nearly full, whatever filled it. Gives back the memory that builds and pushes have freed.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_api::DEFAULT_SOCKET;
 use cluster_client::{Client, Target};
-use cluster_docker::{Access, Engine};
+use cluster_docker::{Access, Commit, Engine};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::error::DaemonError;
@@ -18,7 +18,12 @@ pub(crate) async fn open(host: &Host) -> Result<AbortOnDropHandle<()>, DaemonErr
     let listener = socket::listen(&beside(&host.config.socket)).map_err(DaemonError::host(step))?;
     let target = Target { host: cluster_client::Host::Socket(host.config.socket.clone()), proof: None, name: None };
     let client = Client::open(&target, |_| {}).await.map_err(|failure| DaemonError::Host { step, reason: failure.what })?;
-    let engine = Arc::new(Engine::new(client));
+    let store = Arc::clone(&host.containers.store);
+    let commit: Commit = Box::new(move |task, wanted| {
+        let store = Arc::clone(&store);
+        Box::pin(async move { store.commit(task, wanted).await })
+    });
+    let engine = Arc::new(Engine::new(client, host.containers.plain.clone(), commit));
     Ok(AbortOnDropHandle::new(tokio::spawn(cluster_docker::serve(engine, listener, Access::Full))))
 }
 

@@ -107,6 +107,11 @@ pub(crate) fn taken(advertise: SocketAddr) -> Vec<Taken> {
     taken
 }
 
+/// The same for who needs no words.
+pub(crate) fn subnets_of_host() -> Vec<Subnet> {
+    taken((std::net::Ipv6Addr::UNSPECIFIED, 0).into()).into_iter().map(|taken| taken.subnet).collect()
+}
+
 /// The routes of a table such as `/proc/net/route`. The default route leads everywhere, and one that refuses leads nowhere: neither has an
 /// address. Those of daemons of this machine end with what made them.
 fn routes(table: &str) -> Vec<Taken> {

@@ -43,6 +43,9 @@ pub enum NetworkError {
     /// The network of this host was taken down.
     #[error("the container network of this host is closed")]
     Closed,
+    /// A container was started without a network of ours.
+    #[error("the container was started in no network: restart it")]
+    NotAttached,
     /// A step with the kernel failed.
     #[error("{step}: {reason}")]
     Kernel {

@@ -8,6 +8,7 @@
 mod attach;
 mod audit;
 mod audit_rules;
+mod local;
 mod open;
 mod pool;
 mod ports;
@@ -71,6 +72,7 @@ struct Shared {
     places: Places,
     ledger: Ledger,
     saved: SavedView,
+    saved_local: SavedView,
     /// The host's own network namespace.
     host: File,
     handle: rtnetlink::Handle,
@@ -103,6 +105,8 @@ const SMALL_VIEW: usize = 500;
 struct State {
     /// The view as the managers told it.
     told: Arc<ViewItems>,
+    /// The networks and names that this host has for itself.
+    local: ViewItems,
     /// Its version, while it is not on disk.
     unsaved: Option<Version>,
     silence: Silence,
@@ -144,7 +148,7 @@ impl HostNetwork {
         if !same {
             state.told = Arc::clone(items);
             state.unsaved = Some(version);
-            self.shared.view.send_replace(state.silence.leave_out(items));
+            self.shared.view.send_replace(state.view());
             if items.len() <= SMALL_VIEW {
                 self.shared.save(&mut state);
             }
@@ -173,12 +177,13 @@ impl HostNetwork {
         self.shared.askers.read().unwrap_or_else(PoisonError::into_inner).get(&address).cloned()
     }
 
-    /// An address under which its containers reach this host; none while it has no number in a cluster.
+    /// An address under which its containers reach this host; none while it has no network.
     #[must_use]
     pub fn host_address(&self) -> Option<Ipv4Addr> {
         let view = self.view();
         let own = crate::rules::desired::own(&view)?;
-        own.pool.node_address(own.number)
+        // No link has the number that a host gives itself.
+        if local::is_alone(&view) { Some(RESOLVER) } else { own.pool.node_address(own.number) }
     }
 
     /// The view that is applied, without hosts that this one leaves out.
@@ -210,6 +215,7 @@ impl HostNetwork {
         state.ingress.clear();
         state.unsaved = None;
         self.shared.saved.forget();
+        self.shared.saved_local.forget();
         let empty = Ruleset { table: self.shared.places.table.clone(), ..Ruleset::default() };
         if let Err(error) = nft::apply(&empty.document()).await {
             tracing::warn!(%error, "the rules could not be removed");

@@ -33,6 +33,11 @@ impl SavedView {
         Self { path: dir.join("view") }
     }
 
+    /// The file for what a host has for itself.
+    pub(crate) fn local_in(dir: &Path) -> Self {
+        Self { path: dir.join("local") }
+    }
+
     /// What was saved; nothing when there is none or it cannot be read.
     pub(crate) fn load(&self) -> Saved {
         fs::read(&self.path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()

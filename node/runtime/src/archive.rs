@@ -14,7 +14,7 @@ mod unpack;
 use std::io;
 use std::path::Path;
 
-pub use copy::{Copy, Source, unpack};
+pub use copy::{Copy, Source, Stat, unpack};
 pub use listing::Listing;
 pub(crate) use pack::pack_volume;
 pub use pack::{pack, pack_folder, parts};

@@ -6,7 +6,9 @@
 pub(crate) mod devices;
 mod freezer;
 mod guest;
+mod limits;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -95,6 +97,12 @@ impl Layout {
         text.lines().find_map(|line| line.strip_prefix("oom_kill ")).and_then(|count| count.trim().parse().ok()).unwrap_or(0)
     }
 
+    /// The processes of a group and of the groups below it.
+    pub(crate) fn processes(&self, group: &str) -> Vec<i32> {
+        let all: BTreeSet<i32> = self.folders(group).iter().flat_map(|folder| members(folder)).collect();
+        all.into_iter().collect()
+    }
+
     /// SIGKILL to every process of a group and of the groups below it.
     pub(crate) fn kill(&self, group: &str) {
         // The v1 freezer and the v2 tree both list every process; one hierarchy is enough.
@@ -127,13 +135,15 @@ impl Layout {
 }
 
 fn kill_tree(folder: &Path) {
-    for child in child_groups(folder) {
-        kill_tree(&child);
-    }
-    let processes = std::fs::read_to_string(folder.join("cgroup.procs")).unwrap_or_default();
-    for pid in processes.lines().filter_map(|line| line.parse().ok()).filter(|pid| *pid > 1) {
+    for pid in members(folder) {
         let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
     }
+}
+
+fn members(folder: &Path) -> Vec<i32> {
+    let below = child_groups(folder).into_iter().flat_map(|child| members(&child));
+    let own = std::fs::read_to_string(folder.join("cgroup.procs")).unwrap_or_default();
+    below.chain(own.lines().filter_map(|line| line.parse().ok()).filter(|pid| *pid > 1)).collect()
 }
 
 fn remove_tree(folder: &Path) -> io::Result<()> {

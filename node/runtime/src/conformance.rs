@@ -290,5 +290,6 @@ fn config(number: u128, spec: &ContainerSpec) -> ContainerConfig {
         addresses: Vec::new(),
         generic: Default::default(),
         beside: None,
+        standalone: None,
     }
 }

@@ -20,6 +20,7 @@ mod probe;
 mod release;
 mod remove;
 mod spawner;
+mod standalone;
 mod start;
 mod stop;
 mod streams;
@@ -223,7 +224,7 @@ impl Runtime for EmbeddedRuntime {
     }
 
     async fn list(&self) -> Result<Vec<TaskId>, RuntimeError> {
-        Ok(self.shared.map().keys().copied().collect())
+        Ok(self.shared.map().iter().filter(|(_, container)| !container.is_standalone()).map(|(task, _)| *task).collect())
     }
 
     fn events(&self) -> broadcast::Receiver<ContainerEvent> {

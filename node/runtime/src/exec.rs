@@ -23,6 +23,9 @@ pub struct Exec {
     pub terminal: Option<TerminalSize>,
     /// It runs on without its caller, and without streams.
     pub detached: bool,
+    /// What it has started runs on when it ends by itself, until the container ends.
+    #[serde(default)]
+    pub spares: bool,
 }
 
 /// The size of a terminal, in characters.

@@ -4,6 +4,7 @@
 //! reader does can hold a container up. `format` is the record, `writer` splits a stream into lines and rotates, `reader` serves
 //! `tail`, `since` and `follow`, `send` is the reader that sends them on.
 
+mod changes;
 pub(crate) mod files;
 pub(crate) mod format;
 pub(crate) mod reader;

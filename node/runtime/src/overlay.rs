@@ -16,12 +16,19 @@ const OFF: [&str; 4] = ["redirect_dir", "metacopy", "index", "xino"];
 ///
 /// # Errors
 /// Kernels before 6.8 do not take layers one by one, and none takes a path of more than 255 bytes: `INVAL`.
-pub(crate) fn stack(layers: impl IntoIterator<Item = impl AsRef<Path>>, upper: &Path, work: &Path) -> Result<OwnedFd, Errno> {
+pub(crate) fn stack(
+    layers: impl IntoIterator<Item = impl AsRef<Path>>,
+    upper: &Path,
+    work: &Path,
+    is_lasting: bool,
+) -> Result<OwnedFd, Errno> {
     let overlay = begin(layers)?;
     fsconfig_set_string(&overlay, "upperdir", upper)?;
     fsconfig_set_string(&overlay, "workdir", work)?;
-    // What a container wrote outside its mounts never survives a reboot, so it need not be forced to the disk.
-    fsconfig_set_flag(&overlay, "volatile")?;
+    // What a task wrote outside its mounts never survives a reboot, so it need not be forced to the disk.
+    if !is_lasting {
+        fsconfig_set_flag(&overlay, "volatile")?;
+    }
     finish(&overlay)
 }
 
@@ -62,5 +69,5 @@ pub fn writable(layers: &[PathBuf], upper: &Path, work: &Path) -> io::Result<Own
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         return Ok(rustix::fs::open(upper, flags, Mode::empty())?);
     }
-    Ok(stack(layers.iter().rev(), upper, work)?)
+    Ok(stack(layers.iter().rev(), upper, work, false)?)
 }

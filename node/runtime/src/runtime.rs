@@ -13,6 +13,7 @@ use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 
+use crate::Standalone;
 use crate::archive::Copy;
 use crate::exec::{Exec, Execution};
 use crate::usage::{Usage, VolumeSize};
@@ -39,6 +40,16 @@ pub struct ContainerConfig {
     /// The task whose network it shares.
     #[serde(default)]
     pub beside: Option<TaskId>,
+    /// It belongs to no task, though it has the id of one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standalone: Option<Standalone>,
+}
+
+impl ContainerConfig {
+    /// Whether what it writes outside its mounts is to outlive a loss of power.
+    pub(crate) fn is_lasting(&self) -> bool {
+        self.standalone.as_ref().is_some_and(|standalone| standalone.is_lasting)
+    }
 }
 
 /// While it lives, an image stays on the host.
@@ -163,7 +174,7 @@ pub trait Runtime: Send + Sync + 'static {
     /// What a container is now; phase `Absent` when the runtime has nothing of it.
     async fn observe(&self, task: TaskId) -> Result<Observed, RuntimeError>;
 
-    /// Every container that the runtime has something of, also those of an earlier life of the agent.
+    /// Every container of a task that the runtime has something of, also those of an earlier life of the agent.
     async fn list(&self) -> Result<Vec<TaskId>, RuntimeError>;
 
     /// Containers that changed, from now on. A reader that lags behind is told so by the channel and must observe all.

@@ -35,6 +35,7 @@ mod root;
 mod slim;
 mod stdio;
 pub(crate) mod values;
+mod visit;
 mod volumes;
 
 use std::io;
@@ -48,6 +49,7 @@ pub(crate) use init::NOT_STARTED;
 pub(crate) use keeper::{UNKNOWN_CODE, UNKNOWN_END};
 pub use landing::place;
 
+use keeper::Given;
 use message::{Received, Verb};
 
 /// How strongly the kernel spares the spawner and the keepers when memory runs out; the containers themselves have 0.
@@ -95,11 +97,13 @@ fn keep(Received { request, reply, streams }: Received) -> i32 {
             message::reply(&reply, &message::Reply::Failed(format!("cannot start a process beside the agent: {error}")));
             1
         }
-        (Ok(()), Verb::Start(sizes)) => keeper::start(&folder, &sizes, streams, reply),
+        (Ok(()), Verb::Start(sizes)) => keeper::start(&folder, Given::Values(sizes, streams), reply),
+        (Ok(()), Verb::StartAttached { once }) => keeper::start(&folder, Given::Caller(streams, once), reply),
         (Ok(()), Verb::Adopt) => keeper::adopt(&folder, reply),
         (Ok(()), Verb::Probe(check)) => probe::run(&folder, check, &reply),
         (Ok(()), Verb::Exec(exec)) => exec::run(&folder, &exec, streams, reply),
         (Ok(()), Verb::Copy(copy)) => copy::run(&folder, &copy, streams, reply),
+        (Ok(()), Verb::Visit(copy)) => copy::visit(&folder, &copy, streams, reply),
     }
 }
 

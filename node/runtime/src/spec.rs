@@ -22,6 +22,7 @@ use crate::record::Record;
 
 pub(crate) use devices::{Rule, rules as device_rules};
 pub(crate) use mounts::{is_volume_name, wanted as wanted_mounts};
+pub(crate) use resources::{CPU_PERIOD, cpu_quota, memory_and_swap, most_processes};
 pub use user::Accounts;
 
 /// What an image says of how to run it (the `config` object of an OCI image configuration).
@@ -106,7 +107,7 @@ fn linux(record: &Record) -> Result<Value, SpecError> {
     Ok(json!({
         "namespaces": namespaces(record),
         "cgroupsPath": record.cgroup,
-        "resources": resources::resources(&record.config.spec.limits, json!(devices::rules(record))),
+        "resources": resources::resources(&record.config.spec.limits, &record.config.standalone.clone().unwrap_or_default(), json!(devices::rules(record))),
         "devices": devices::nodes(&record.edits.devices),
         "sysctl": resources::sysctls(&record.config.spec)?,
         "maskedPaths": masked,

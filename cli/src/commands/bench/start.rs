@@ -94,6 +94,7 @@ async fn start(runtime: &EmbeddedRuntime, task: TaskId) -> Result<(), RuntimeErr
         addresses: Vec::new(),
         generic: Default::default(),
         beside: None,
+        standalone: None,
     };
     runtime.prepare(&config).await?;
     runtime.start(task, &[]).await

@@ -56,5 +56,6 @@ fn asked(wanted: pb::Exec) -> Exec {
         user: given(wanted.user),
         terminal: wanted.terminal.map(size),
         detached: wanted.detached,
+        spares: false,
     }
 }

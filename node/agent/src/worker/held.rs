@@ -43,5 +43,6 @@ pub(super) fn config(held: &HeldTask, node: NodeId) -> Option<ContainerConfig> {
         addresses: assignment.addresses.clone(),
         generic: assignment.generic.clone(),
         beside: assignment.beside,
+        standalone: None,
     })
 }

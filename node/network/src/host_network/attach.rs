@@ -70,6 +70,28 @@ impl HostNetwork {
         if had_ports { self.write_rules(&mut state).await } else { Ok(()) }
     }
 
+    /// Gives a container that runs other addresses. Connections of those that it keeps go on.
+    ///
+    /// # Errors
+    /// When it has no namespace of ours, or the kernel refuses.
+    pub async fn readdress(&self, task: TaskId, addresses: &[TaskAddress]) -> Result<(), NetworkError> {
+        let mut state = self.shared.state.lock().await;
+        let old = state.attached.get(&task).cloned().ok_or(NetworkError::NotAttached)?;
+        let record = Record { attachment: Attachment { addresses: addresses.to_vec(), ..old.attachment.clone() }, ..old };
+        self.shared.ledger.save(task, &record)?;
+        link::unplug(&self.shared.handle, &self.link(old.index)).await;
+        self.routes(&old).iter().for_each(|route| _ = state.fabric.entries.remove(route));
+        self.shared.askers.write().unwrap_or_else(PoisonError::into_inner).retain(|_, asker| asker.task != task);
+        self.remember(task, &record.attachment);
+        state.attached.insert(task, record);
+        self.plug_again(&mut state, task).await?;
+        self.write_rules(&mut state).await?;
+        drop(state);
+        let lost = old.attachment.addresses.iter().filter(|has| !addresses.contains(has));
+        self.forget_connections(lost.map(|has| has.address).collect(), Which::Ongoing).await;
+        Ok(())
+    }
+
     /// In the background: the kernel takes its time. One after another, so that those that end meanwhile go together.
     fn forget_leaving(&self) {
         let network = self.clone();

@@ -19,16 +19,19 @@ impl HostNetwork {
         let saved = SavedView::in_dir(&config.dir);
         let last = saved.load();
         let told = Arc::new(last.view());
+        let saved_local = SavedView::local_in(&config.dir);
+        let local = saved_local.load().view();
         let shared = Shared {
             places: Places::of(&config.tag),
             ledger,
             saved,
+            saved_local,
             host: File::open("/proc/thread-self/ns/net").map_err(NetworkError::file("opening the host's network namespace"))?,
             handle,
             rules: Netfilter::open()?,
             connections: Arc::new(Netfilter::open()?),
             underlay: StdMutex::new(last.underlay),
-            view: watch::Sender::new(Arc::clone(&told)),
+            view: watch::Sender::new(local::join(Arc::clone(&told), &local)),
             is_alone: AtomicBool::new(false),
             askers: RwLock::default(),
             leaving: StdMutex::default(),
@@ -37,6 +40,7 @@ impl HostNetwork {
             moved: Notify::new(),
             state: Mutex::new(State {
                 told,
+                local,
                 forwarding: Forwarding::in_dir(&config.dir),
                 host_ports: HostPorts::in_dir(&config.dir),
                 ..State::default()

@@ -55,7 +55,7 @@ impl HostNetwork {
         Ok(())
     }
 
-    /// Whether this host has a number in a cluster.
+    /// Whether this host has a number in a cluster, or networks of its own.
     pub(super) fn is_in_cluster(&self) -> bool {
         crate::rules::desired::own(&self.view()).is_some()
     }
@@ -72,7 +72,8 @@ impl HostNetwork {
         for record in state.attached.values() {
             containers.extend(record.attachment.addresses.iter().map(|has| (has.address, self.link(record.index))));
         }
-        desired(&self.shared.places, &self.view(), state.underlay.as_ref(), &containers)
+        let view = self.view();
+        desired(&self.shared.places, &view, state.underlay.as_ref().filter(|_| !local::is_alone(&view)), &containers)
     }
 
     /// Writes the rules as one transaction, if they have to change.
@@ -117,7 +118,7 @@ impl HostNetwork {
 
     /// What the view wants and this host lacks.
     pub(super) fn missing(&self, state: &State) -> Option<String> {
-        crate::rules::desired::own(&self.view())?;
+        crate::rules::desired::own(&self.view()).filter(|_| !local::is_alone(&self.view()))?;
         match self.underlay() {
             None => Some("the address of this host that other hosts reach is not known, or not an IPv4 address".to_owned()),
             Some(address) if state.underlay.is_none() => Some(format!("no interface of this host has its address {address}")),

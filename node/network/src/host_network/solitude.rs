@@ -33,7 +33,7 @@ impl HostNetwork {
 
     /// Applies the view anew where other hosts are silent now than when it was applied.
     async fn leave_out(&self, state: &mut State) {
-        let (old, new) = (self.view(), state.silence.leave_out(&state.told));
+        let (old, new) = (self.view(), state.view());
         if state.closed || Arc::ptr_eq(&old, &new) || old == new {
             return;
         }

@@ -3,6 +3,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -10,7 +11,7 @@ use tar::EntryType;
 
 use super::pack::{Manner, write};
 use super::reader::{Dress, Reader};
-use super::unpack::{Unpacker, without_rights};
+use super::unpack::{Unpacker, unpack_into, without_rights};
 use super::{at, pack};
 
 /// What is copied, as the container's side does it.
@@ -32,6 +33,38 @@ pub enum Copy {
         /// The folder or file that the tar holds; without one, all of the tar goes into a folder that is there.
         source: Option<Source>,
     },
+    /// A tar goes into a folder that is there, with its owners and modes.
+    Whole {
+        /// In the container.
+        path: PathBuf,
+    },
+    /// A [`Stat`] comes out, as JSON.
+    Stat {
+        /// In the container.
+        path: PathBuf,
+    },
+}
+
+/// What is at a path.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stat {
+    /// Bytes.
+    pub size: u64,
+    /// Its kind and its permissions, as the kernel has them.
+    pub mode: u32,
+    /// When it was last changed: seconds since the epoch, and nanoseconds.
+    pub modified: (i64, i64),
+    /// Where it leads in the end, if it is a link.
+    pub target: Option<PathBuf>,
+}
+
+impl Stat {
+    fn of(path: &Path) -> io::Result<Self> {
+        let what = fs::symlink_metadata(path)?;
+        let dangling = |_| fs::read_link(path).map(|target| path.with_file_name("").join(target));
+        let target = what.is_symlink().then(|| fs::canonicalize(path).or_else(dangling)).transpose()?;
+        Ok(Self { size: what.len(), mode: what.mode(), modified: (what.mtime(), what.mtime_nsec()), target })
+    }
 }
 
 /// Where a tar of [`pack`](super::pack()) comes from.
@@ -51,6 +84,8 @@ impl Copy {
     pub fn run(&self, descriptors: &File, input: impl Read, output: impl Write) -> io::Result<()> {
         match self {
             Self::Out { path, name, follow } => write(pack::open(path, *follow)?, name, Manner::Copy, descriptors, output),
+            Self::Whole { path } => unpack_into(input, path, None, u64::MAX),
+            Self::Stat { path } => Ok(serde_json::to_writer(output, &Stat::of(path)?)?),
             Self::In { path, source: Some(source) } => unpack(input, path, source),
             Self::In { path, source: None } => {
                 let mut tar = Reader::new(input);

@@ -66,5 +66,6 @@ pub(super) fn config(bench: &StartBench, number: u32) -> ContainerConfig {
         addresses: Vec::new(),
         generic: Default::default(),
         beside: None,
+        standalone: None,
     }
 }

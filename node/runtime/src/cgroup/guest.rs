@@ -49,7 +49,10 @@ impl Layout {
     fn guest_group(&self, container: &str, prefix: &str) -> io::Result<GuestGroup> {
         let own = self.own_hierarchy().join(container.trim_start_matches('/'));
         let folder = own.join(format!("{prefix}{}", std::process::id()));
-        fs::create_dir(&folder)?;
+        // An earlier attendant with this number may have left one.
+        if !folder.is_dir() {
+            fs::create_dir(&folder)?;
+        }
         let others = self.folders(container).into_iter().filter(|other| *other != own);
         let joins = [folder.clone()].into_iter().chain(others).map(|dir| File::options().write(true).open(dir.join("cgroup.procs")));
         Ok(GuestGroup { joins: joins.collect::<io::Result<_>>()?, folder })
@@ -79,6 +82,11 @@ impl GuestGroup {
     /// Kills what is in it now.
     pub(crate) fn kill(&self) {
         kill_at_once(&self.folder);
+    }
+
+    /// Takes it away if nothing is in it; else it goes with the container.
+    pub(crate) fn leave(self) {
+        let _ = fs::remove_dir(&self.folder);
     }
 
     /// Kills whatever is in it and takes it away. False when something does not end: then it goes with the container.

@@ -88,6 +88,8 @@ async fn find(shared: &Arc<Shared>, task: TaskId) -> Option<Arc<Container>> {
         }
         // Prepared in this boot it is still good, unless its network namespace went with the host that it was on, or may be another one's now.
         (None, None) if same_boot && has_network(&container.record) => {}
+        // It is prepared anew before each start, and may have files.
+        (None, None) if container.is_standalone() => {}
         (None, None) => return None,
     }
     Some(container)

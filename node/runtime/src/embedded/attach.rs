@@ -16,21 +16,26 @@ use crate::{RuntimeError, signal};
 
 /// What a container writes from now on, and the way to its input. The container goes on without its caller.
 pub(super) fn attach(shared: &Shared, task: TaskId) -> Result<Execution, RuntimeError> {
-    let (container, started) = (shared.find(task)?, running(shared, task)?);
-    let Streams { input, output, errors, theirs, .. } = Streams::pipes().map_err(failed("connect the caller"))?;
-    call_keeper(&container.folder, TerminalSize::default(), &theirs).map_err(|error| refused(&error))?;
+    let (container, _) = (shared.find(task)?, running(shared, task)?);
+    let streams = Streams::pipes().map_err(failed("connect the caller"))?;
+    call_keeper(&container.folder, TerminalSize::default(), &streams.theirs).map_err(|error| refused(&error))?;
+    Ok(execution(container, streams))
+}
+
+/// A container as somebody holds it whose streams its keeper has.
+pub(super) fn execution(container: Arc<Container>, Streams { input, output, errors, .. }: Streams) -> Execution {
     let reads = container.record.config.spec.container.interactive;
     let input = if reads { input } else { Box::new(tokio::io::sink()) };
     let ended = Arc::clone(&container);
     let control = move |control| match control {
         Control::Size(size) => drop(call_keeper(&container.folder, size, &[])),
         Control::Signal(name) => {
-            if let Some(number) = signal::number(&name) {
+            if let (Some(number), Some(started)) = (signal::number(&name), container.started()) {
                 started.init.signal(number);
             }
         }
     };
-    Ok(Execution { input, output, errors, control: Box::new(control), ended: end(ended).boxed() })
+    Execution { input, output, errors, control: Box::new(control), ended: end(ended).boxed() }
 }
 
 async fn end(container: Arc<Container>) -> Result<i32, RuntimeError> {

@@ -50,6 +50,10 @@ impl Container {
         self.observed.borrow().phase
     }
 
+    pub(super) fn is_standalone(&self) -> bool {
+        self.record.config.standalone.is_some()
+    }
+
     pub(super) fn started(&self) -> Option<Started> {
         self.life().started.clone()
     }

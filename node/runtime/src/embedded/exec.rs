@@ -37,7 +37,7 @@ pub(super) fn running(shared: &Shared, task: TaskId) -> Result<Started, RuntimeE
     started.ok_or_else(|| RuntimeError::Rejected("the container does not run".to_owned()))
 }
 
-fn put(shared: &Shared, task: TaskId, verb: Verb, streams: io::Result<Streams>) -> Result<Execution, RuntimeError> {
+pub(super) fn put(shared: &Shared, task: TaskId, verb: Verb, streams: io::Result<Streams>) -> Result<Execution, RuntimeError> {
     let Streams { input, output, errors, control, theirs } = streams.map_err(failed("connect the process"))?;
     let request = Request { verb, dir: shared.folder(task).0 };
     check_size(&request)?;

@@ -102,6 +102,7 @@ mod tests {
             addresses: (1..).zip(addresses).map(has).collect(),
             generic: Default::default(),
             beside: None,
+            standalone: None,
         }
     }
 

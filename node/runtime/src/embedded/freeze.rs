@@ -56,14 +56,16 @@ impl EmbeddedRuntime {
     /// Gives what a running container has written, and holds it there unless it is to go on. Its checks wait meanwhile.
     ///
     /// # Errors
-    /// When it does not run, or its processes do not stand still.
+    /// When that of a task does not run, or its processes do not stand still.
     pub async fn freeze(&self, task: TaskId, goes_on: bool) -> Result<Frozen, RuntimeError> {
         let container = self.shared.find(task)?;
-        if container.phase() != ContainerPhase::Running {
+        let runs = container.phase() == ContainerPhase::Running;
+        if !runs && !container.is_standalone() {
             return Err(RuntimeError::Failed("the container does not run".to_owned()));
         }
         let written = container.folder.upper();
-        if goes_on {
+        if goes_on || !runs {
+            crate::record::private_dir(&written).map_err(failed("read the container's files"))?;
             return Ok(Frozen { written, freezer: None, _no_check: None });
         }
         let no_check = Arc::clone(&container.probing).lock_owned().await;

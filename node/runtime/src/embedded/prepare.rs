@@ -11,27 +11,37 @@ use super::config::LocalImage;
 use super::container::Container;
 use super::{Shared, failed, files};
 use crate::record::{self, Record, private_dir};
-use crate::{ContainerConfig, RuntimeError, grant};
+use crate::{ContainerConfig, ImageHold, RuntimeError, grant};
 
 /// Prepares a container; one that is prepared, runs or ended stays as it is.
 pub(super) async fn prepare(shared: &Arc<Shared>, config: &ContainerConfig) -> Result<(), RuntimeError> {
     if shared.map().contains_key(&config.task) {
         return Ok(());
     }
+    let (record, hold) = gather(shared, config).await?;
+    if let Err(error) = write_folder(shared, &record) {
+        super::remove::discard(shared, config.task).await?;
+        return Err(failed("write the container's folder")(error));
+    }
+    enter(shared, record, hold);
+    Ok(())
+}
+
+/// Gets a container its image, its devices and its network.
+pub(super) async fn gather(shared: &Shared, config: &ContainerConfig) -> Result<(Record, ImageHold), RuntimeError> {
     let (image, hold) = shared.config.images.ensure(&config.spec.container.image).await?;
     let cdi_dirs = grant::CDI_DIRS.map(Path::new);
     let mut edits = grant::edits(&config.generic, &cdi_dirs).map_err(RuntimeError::Rejected)?;
     grant::host::add(&config.spec.container.isolation, &cdi_dirs, &mut edits).map_err(RuntimeError::Rejected)?;
     let attachment = attach(shared, config).await?;
-    let record = Record { edits, ..record(shared, config, image, attachment) };
-    if let Err(error) = write_folder(shared, &record) {
-        super::remove::discard(shared, config.task).await?;
-        return Err(failed("write the container's folder")(error));
-    }
-    let container = Container::prepared(shared.folder(config.task), record, Some(hold));
-    shared.map().insert(config.task, Arc::new(container));
-    shared.tell(config.task);
-    Ok(())
+    Ok((Record { edits, ..record(shared, config, image, attachment) }, hold))
+}
+
+/// From here on it is known as prepared.
+pub(super) fn enter(shared: &Shared, record: Record, hold: ImageHold) {
+    let task = record.config.task;
+    shared.map().insert(task, Arc::new(Container::prepared(shared.folder(task), record, Some(hold))));
+    shared.tell(task);
 }
 
 /// Everything that a start will need.
@@ -96,13 +106,13 @@ fn name_servers(config: &ContainerConfig) -> Vec<IpAddr> {
     config.spec.container.dns.iter().filter_map(|server| server.parse().ok()).collect()
 }
 
-fn write_folder(shared: &Shared, record: &Record) -> std::io::Result<()> {
+pub(super) fn write_folder(shared: &Shared, record: &Record) -> std::io::Result<()> {
     let folder = shared.folder(record.config.task);
     private_dir(&folder.0)?;
     let host = shared.config.network.as_ref().and_then(HostNetwork::host_address);
     files::write(&folder, record, host)?;
     // Last: a folder without it is debris of an agent that died here.
-    record::save(&folder.container(), record, false)
+    record::save(&folder.container(), record, record.config.is_lasting())
 }
 
 /// `web.3` and the task's short id, in characters that a group's name may have.

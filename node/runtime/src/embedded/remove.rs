@@ -47,7 +47,7 @@ fn forget(shared: &Shared, task: TaskId) {
 }
 
 /// Kills what runs, and waits until the keeper has written its last.
-async fn end(shared: &Shared, container: &Container) -> Result<(), RuntimeError> {
+pub(super) async fn end(shared: &Shared, container: &Container) -> Result<(), RuntimeError> {
     let Some(started) = container.started() else {
         start::settled(&container.folder).await;
         return Ok(());
@@ -67,11 +67,14 @@ async fn end(shared: &Shared, container: &Container) -> Result<(), RuntimeError>
 
 /// Takes back the network and the folder of a task, known or not.
 pub(super) async fn discard(shared: &Shared, task: TaskId) -> Result<(), RuntimeError> {
-    if let Some(network) = &shared.config.network {
-        network.detach(task).await.map_err(failed("detach the container from the network"))?;
-    }
+    detach(shared, task).await?;
     match tokio::fs::remove_dir_all(shared.folder(task).0).await {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed("remove the container's files")(error)),
         Ok(()) | Err(_) => Ok(()),
     }
+}
+
+pub(super) async fn detach(shared: &Shared, task: TaskId) -> Result<(), RuntimeError> {
+    let Some(network) = &shared.config.network else { return Ok(()) };
+    network.detach(task).await.map_err(failed("detach the container from the network"))
 }

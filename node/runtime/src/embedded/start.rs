@@ -1,5 +1,6 @@
 //! Starts a prepared container through the shim.
 
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,32 +23,37 @@ pub(super) async fn start(shared: &Arc<Shared>, task: TaskId, values: &[Payload]
         ContainerPhase::Prepared => {}
         ContainerPhase::Absent | ContainerPhase::Running | ContainerPhase::Exited => return Ok(()),
     }
+    let (contents, sizes) = values::pack(values).map_err(failed("hand over its secrets and configs"))?;
+    launch(shared, &container, Verb::Start(sizes), &contents).await
+}
+
+/// Has the shim start a prepared container.
+pub(super) async fn launch(shared: &Arc<Shared>, container: &Arc<Container>, verb: Verb, given: &[OwnedFd]) -> Result<(), RuntimeError> {
     if container.record.config.beside.is_some() && !container.record.netns.as_deref().is_some_and(namespace::is_alive) {
         let reason = "the container whose network it shares has ended".to_owned();
-        not_started(shared, &container, &reason).await;
+        not_started(shared, container, &reason).await;
         return Err(RuntimeError::Failed(reason));
     }
-    let (contents, sizes) = values::pack(values).map_err(failed("hand over its secrets and configs"))?;
-    let request = Request { verb: Verb::Start(sizes), dir: container.folder.0.clone() };
-    let reply = shared.spawner.ask(&request, &contents).await.map_err(failed("reach the shim"))?;
+    let request = Request { verb, dir: container.folder.0.clone() };
+    let reply = shared.spawner.ask(&request, given).await.map_err(failed("reach the shim"))?;
     match reply {
         Some(Reply::Started(started)) => {
             container.set_running(&started);
-            watch::spawn(shared, &container);
-            shared.tell(task);
+            watch::spawn(shared, container);
+            shared.tell(container.record.config.task);
             Ok(())
         }
         Some(Reply::Rejected(reason)) => {
-            not_started(shared, &container, &reason).await;
+            not_started(shared, container, &reason).await;
             Err(RuntimeError::Rejected(reason))
         }
         Some(Reply::Failed(reason)) => {
-            not_started(shared, &container, &reason).await;
+            not_started(shared, container, &reason).await;
             Err(RuntimeError::Failed(reason))
         }
         Some(Reply::Probed(_) | Reply::Executed(_)) | None => {
             let reason = "the shim ended before the container was started".to_owned();
-            not_started(shared, &container, &reason).await;
+            not_started(shared, container, &reason).await;
             Err(RuntimeError::Failed(reason))
         }
     }

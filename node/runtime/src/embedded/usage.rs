@@ -9,13 +9,13 @@ use super::Shared;
 use super::container::Container;
 use crate::usage::{self, Place, Usage};
 
-/// Reads the host and its running containers, or those of these tasks. In a thread that may wait: the kernel may be slow to count.
+/// Reads the host and the running containers of its tasks, or these containers. In a thread that may wait: the kernel may be slow to count.
 pub(super) async fn read(shared: &Arc<Shared>, of: Option<&BTreeSet<TaskId>>) -> Usage {
     let runs = |container: &&Arc<Container>| container.phase() == ContainerPhase::Running;
     let places: Vec<Place> = {
         let containers = shared.map();
-        let wanted = containers.iter().filter(|(task, _)| of.is_none_or(|of| of.contains(task))).map(|(_, container)| container);
-        wanted.filter(runs).map(|container| place(shared, container)).collect()
+        let wanted = containers.iter().filter(|(task, container)| of.map_or(!container.is_standalone(), |of| of.contains(task)));
+        wanted.map(|(_, container)| container).filter(runs).map(|container| place(shared, container)).collect()
     };
     let reader = Arc::clone(shared);
     let reading = tokio::task::spawn_blocking(move || usage::read(&reader.layout, &reader.config.data_dir, &places));

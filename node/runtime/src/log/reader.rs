@@ -2,13 +2,11 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Seek, SeekFrom};
-use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
 use futures::{StreamExt, stream};
-use rustix::fs::inotify;
-use tokio::io::unix::AsyncFd;
 
+use super::changes::Changes;
 use super::{files, format};
 use crate::{LogLine, LogOptions, LogStream, RuntimeError};
 
@@ -24,7 +22,7 @@ struct Reader {
     /// Bytes of a record whose end was not read yet.
     torn: Vec<u8>,
     ready: VecDeque<LogLine>,
-    watch: Option<AsyncFd<OwnedFd>>,
+    watch: Option<Changes>,
     /// Exists once the container ended: nothing is written any more.
     end_mark: PathBuf,
     finished: bool,
@@ -33,7 +31,7 @@ struct Reader {
 /// The lines of the log in `dir`. A follower ends once `end_mark` exists and everything before it was read, or the folder is gone.
 pub(crate) fn read(dir: &Path, end_mark: PathBuf, options: LogOptions) -> Result<LogStream, RuntimeError> {
     let failed = |error: io::Error| RuntimeError::Failed(format!("cannot read the log in {}: {error}", dir.display()));
-    let watch = if options.follow { Some(watch(dir).map_err(failed)?) } else { None };
+    let watch = if options.follow { Some(Changes::of(dir).map_err(failed)?) } else { None };
     let current = match options.tail {
         Some(count) => tail_start(dir, count).map_err(failed)?,
         None => None,
@@ -70,9 +68,11 @@ impl Reader {
         if self.fill()? {
             return Ok(true);
         }
-        match (&self.watch, ended) {
+        match (&mut self.watch, ended) {
             (Some(watch), false) => {
-                changed(watch).await?;
+                // Thousands may wait here: none keeps the room of what he has read.
+                self.ready.shrink_to_fit();
+                watch.next().await;
                 Ok(true)
             }
             (Some(_) | None, _) => Ok(false),
@@ -177,30 +177,4 @@ fn start_of_last(bytes: &[u8], wanted: &mut u64) -> Option<usize> {
         }
         end = start;
     }
-}
-
-fn watch(dir: &Path) -> io::Result<AsyncFd<OwnedFd>> {
-    let fd = inotify::init(inotify::CreateFlags::NONBLOCK | inotify::CreateFlags::CLOEXEC)?;
-    let events = inotify::WatchFlags::MODIFY
-        | inotify::WatchFlags::CREATE
-        | inotify::WatchFlags::MOVED_TO
-        | inotify::WatchFlags::DELETE
-        | inotify::WatchFlags::DELETE_SELF;
-    inotify::add_watch(&fd, dir, events)?;
-    crate::async_fd::readable(fd)
-}
-
-/// Waits until something changed, and forgets what: the files say it.
-async fn changed(watch: &AsyncFd<OwnedFd>) -> io::Result<()> {
-    let mut guard = watch.readable().await?;
-    let mut buffer = [0; 4096];
-    loop {
-        match rustix::io::read(watch.get_ref(), &mut buffer) {
-            Ok(_) => {}
-            Err(rustix::io::Errno::AGAIN) => break,
-            Err(error) => return Err(error.into()),
-        }
-    }
-    guard.clear_ready();
-    Ok(())
 }

@@ -53,13 +53,13 @@ impl LogWriter {
         self.write(&out);
     }
 
-    /// Writes lines that never got their end: the container is gone.
-    pub(crate) fn finish(&mut self, at_ns: u64) {
+    /// Writes lines that never got their end: the container is gone. They get one, unless they are to stay as they were written.
+    pub(crate) fn finish(&mut self, at_ns: u64, as_written: bool) {
         for stderr in [false, true] {
             let text = std::mem::take(&mut self.pending[usize::from(stderr)]);
             if !text.is_empty() {
                 let mut out = Vec::new();
-                encode(&mut out, stderr, at_ns, &text, false);
+                encode(&mut out, stderr, at_ns, &text, as_written);
                 self.write(&out);
             }
         }
@@ -135,7 +135,7 @@ mod tests {
         writer.push(true, b"err\n", 2);
         writer.push(false, b"o\n\n", 3);
         writer.push(false, &[b'x'; MAX_LINE + 5], 4);
-        writer.finish(5);
+        writer.finish(5, false);
         let lines = all_lines(dir.path());
         let texts: Vec<(usize, bool, bool)> = lines.iter().map(|line| (line.text.len(), line.stderr, line.partial)).collect();
         assert_eq!(

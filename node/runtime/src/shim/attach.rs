@@ -1,7 +1,8 @@
 //! Who is attached to a container: hears what its process writes from now on, and writes to its input. The keeper asks this module when one of
 //! its descriptors has something.
 //!
-//! Nobody holds the container up: what one does not read in time is left out, for him alone.
+//! Nobody holds the container up: what one does not read in time is left out, for him alone. Only for one who came with the start it waits, as any
+//! program does for the reader of its output.
 //!
 //! They come through a socket in the container's folder. Agents of later versions speak to keepers of this one, so what they say never changes: a
 //! packet has the terminal's size (lines, then columns, two bytes each, the lower one first; 0 for none), and three pipes when somebody comes.
@@ -15,6 +16,7 @@ use std::{fs, io};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, UnixAddr, bind, connect, socket};
 
+use super::fork;
 use super::message::{collect, post};
 use crate::exec::TerminalSize;
 use crate::record::Folder;
@@ -22,6 +24,9 @@ use crate::terminal::resize;
 
 /// Bytes taken of somebody's input at once.
 const CHUNK: usize = 4096;
+
+/// Most bytes that are owed on one stream: at its end a container leaves a full pipe.
+const OWED: usize = 2 << 20;
 
 /// See the module.
 pub(super) struct Attached {
@@ -40,12 +45,40 @@ struct Caller {
     output: [File; 2],
     /// Bytes left out since he read all.
     missed: usize,
+    /// What he has not taken yet of each stream, if he is waited for.
+    owed: Option<[Vec<u8>; 2]>,
 }
 
 impl Attached {
     /// Lets them come. Whoever is there before the keeper waits.
     pub(super) fn new(folder: &Folder) -> Self {
         Self { door: listen(folder).ok(), input: None, waiting: Vec::new(), callers: Vec::new() }
+    }
+
+    /// Takes the caller who came with the start.
+    pub(super) fn admit_first(&mut self, streams: Vec<OwnedFd>) {
+        self.callers.extend(Caller::new(streams).map(|mut caller| {
+            caller.owed = Some(Default::default());
+            caller
+        }));
+    }
+
+    /// Whether the container's output has to wait.
+    pub(super) fn is_behind(&self) -> bool {
+        self.callers.iter().any(|caller| caller.behind().next().is_some())
+    }
+
+    /// The container has ended. What is still owed a child gives: the end of the keeper tells the agent, and must wait for nobody.
+    pub(super) fn part(mut self) {
+        self.callers.retain(|caller| caller.behind().next().is_some());
+        let Some(caller) = self.callers.first_mut() else { return };
+        let _ = fork::child(|| {
+            while caller.behind().next().is_some() {
+                let _ = poll(&mut caller.behind().collect::<Vec<_>>(), PollTimeout::NONE);
+                caller.pay();
+            }
+            0
+        });
     }
 
     /// What is to be waited for.
@@ -56,7 +89,7 @@ impl Attached {
             let input = caller.input.iter().filter(move |_| is_read);
             // Whose output nobody can read any more is gone: that is always told.
             let output = PollFd::new(caller.output[0].as_fd(), PollFlags::empty());
-            input.map(|input| PollFd::new(input.as_fd(), PollFlags::POLLIN)).chain([output])
+            input.map(|input| PollFd::new(input.as_fd(), PollFlags::POLLIN)).chain([output]).chain(caller.behind())
         });
         let input = self.input.iter().filter(move |_| !is_read);
         door.chain(callers).chain(input.map(|input| PollFd::new(input.as_fd(), PollFlags::POLLOUT)))
@@ -66,6 +99,7 @@ impl Attached {
     pub(super) fn attend(&mut self) {
         self.admit();
         self.callers.retain(|caller| !is_gone(caller.output[0].as_fd()));
+        self.callers.iter_mut().for_each(Caller::pay);
         if self.waiting.is_empty() {
             self.waiting = self.callers.iter_mut().flat_map(Caller::read).collect();
         }
@@ -110,7 +144,24 @@ impl Caller {
         for stream in [&input, &output, &errors] {
             rustix::io::ioctl_fionbio(stream, true).ok()?;
         }
-        Some(Self { input: Some(input.into()), output: [output.into(), errors.into()], missed: 0 })
+        Some(Self { input: Some(input.into()), output: [output.into(), errors.into()], missed: 0, owed: None })
+    }
+
+    /// The streams on which he is owed something.
+    fn behind(&self) -> impl Iterator<Item = PollFd<'_>> {
+        let streams = self.owed.iter().flatten().zip(&self.output);
+        streams.filter(|(owed, _)| !owed.is_empty()).map(|(_, output)| PollFd::new(output.as_fd(), PollFlags::POLLOUT))
+    }
+
+    /// Gives him what he has room for. Who is gone is owed nothing.
+    fn pay(&mut self) {
+        for (owed, output) in self.owed.iter_mut().flatten().zip(&mut self.output).filter(|(owed, _)| !owed.is_empty()) {
+            match output.write(owed) {
+                Ok(count) => drop(owed.drain(..count)),
+                Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
+                Err(_) => owed.clear(),
+            }
+        }
     }
 
     fn read(&mut self) -> Vec<u8> {
@@ -128,6 +179,10 @@ impl Caller {
     }
 
     fn hear(&mut self, number: usize, bytes: &[u8]) {
+        if let Some(owed) = self.owed.as_mut().filter(|owed| owed[number].len() < OWED) {
+            owed[number].extend_from_slice(bytes);
+            return self.pay();
+        }
         let has_read = |output: &File| rustix::io::ioctl_fionread(output).is_ok_and(|left| left == 0);
         if self.missed > 0 && self.output.iter().all(has_read) {
             self.tell_missed();

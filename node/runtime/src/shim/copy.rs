@@ -1,4 +1,4 @@
-//! Copies files into and out of a running container. A process that stands in the container's own root does it: no link leads out of that, whoever
+//! Copies files into and out of a container. A process that stands in the container's own root does it: no link leads out of that, whoever
 //! changes paths meanwhile. It joins no other namespace, so nothing in the container sees it.
 
 use std::fs::File;
@@ -8,10 +8,9 @@ use std::os::fd::OwnedFd;
 use nix::sched::{CloneFlags, setns};
 
 use super::exec::{Execution, answer};
-use super::fork;
 use super::guest::House;
+use super::{fork, visit};
 use crate::archive::Copy;
-use crate::cgroup::GuestGroup;
 use crate::record::Folder;
 
 /// Copies and answers, as [`super::exec::run`] does.
@@ -22,31 +21,35 @@ pub(super) fn run(folder: &Folder, copy: &Copy, streams: Vec<OwnedFd>, reply: Ow
     0
 }
 
+/// The same with a container that does not run: its root is mounted for this alone. It ends when its streams do.
+pub(super) fn visit(folder: &Folder, copy: &Copy, streams: Vec<OwnedFd>, reply: OwnedFd) -> i32 {
+    let child = fork::child(|| code(work(|| visit::enter(folder), copy, &streams), &streams));
+    drop(streams);
+    answer(child.and_then(|child| Execution { child, group: None, spares: false }.attend(&reply)), &reply);
+    0
+}
+
 fn begin(folder: &Folder, copy: &Copy, streams: &[OwnedFd]) -> io::Result<Execution> {
     let house = House::find(folder)?.ok_or_else(|| io::Error::other("the container has ended"))?;
     let group = house.record.layout.exec_group(&house.record.cgroup)?;
     nix::sys::prctl::set_dumpable(false)?;
-    let child = fork::child(|| match work(&house, &group, copy, streams) {
-        Ok(()) => 0,
-        Err(error) => {
-            complain(streams, &error);
-            1
-        }
-    })?;
-    Ok(Execution { child, group })
+    let enter = || group.join().and_then(|()| Ok(setns(&house.process, CloneFlags::CLONE_NEWNS)?));
+    let child = fork::child(|| code(work(enter, copy, streams), streams))?;
+    Ok(Execution { child, group: Some(group), spares: false })
 }
 
-fn work(house: &House, group: &GuestGroup, copy: &Copy, streams: &[OwnedFd]) -> io::Result<()> {
+fn work(enter: impl FnOnce() -> io::Result<()>, copy: &Copy, streams: &[OwnedFd]) -> io::Result<()> {
     let [input, output, _] = streams else { return Err(io::Error::other("its streams did not come")) };
-    group.join()?;
     let descriptors = File::open("/proc/self/fd")?;
-    setns(&house.process, CloneFlags::CLONE_NEWNS)?;
+    enter()?;
     let (input, output) = (File::from(input.try_clone()?), File::from(output.try_clone()?));
     copy.run(&descriptors, io::BufReader::with_capacity(1 << 16, input), io::BufWriter::with_capacity(1 << 16, output))
 }
 
-fn complain(streams: &[OwnedFd], error: &io::Error) {
+fn code(outcome: io::Result<()>, streams: &[OwnedFd]) -> i32 {
+    let Err(error) = outcome else { return 0 };
     let errors = streams.get(2).and_then(|errors| errors.try_clone().ok());
     // Nobody is left to be told when the stream is gone.
     let _ = errors.map(|errors| writeln!(File::from(errors), "{error}"));
+    1
 }

@@ -44,7 +44,10 @@ pub(super) fn answer(code: io::Result<i32>, reply: &OwnedFd) {
 /// What runs for a user, with all that it starts.
 pub(super) struct Execution {
     pub(super) child: Pid,
-    pub(super) group: GuestGroup,
+    /// None in a container that does not run.
+    pub(super) group: Option<GuestGroup>,
+    /// Whether what it has started may outlive it.
+    pub(super) spares: bool,
 }
 
 impl Execution {
@@ -64,7 +67,7 @@ impl Execution {
             if reason.is_empty() { Ok(child) } else { Err(io::Error::other(reason)) }
         });
         match started {
-            Ok(child) => Ok(Self { child, group: guest.group }),
+            Ok(child) => Ok(Self { child, group: Some(guest.group), spares: exec.spares }),
             Err(error) => {
                 guest.group.end();
                 Err(error)
@@ -73,12 +76,13 @@ impl Execution {
     }
 
     /// Until it ends or its caller is gone: then the pipe of the reply has no reader, and it is killed.
-    pub(super) fn attend(self, reply: &OwnedFd) -> io::Result<i32> {
+    pub(super) fn attend(mut self, reply: &OwnedFd) -> io::Result<i32> {
         let process = process(self.child)?;
         loop {
             let [ended, unwanted] = wait([(process.as_fd(), PollFlags::POLLIN), (reply.as_fd(), PollFlags::empty())], LOOK)?;
             if unwanted {
-                self.group.kill();
+                self.spares = false;
+                self.group.iter().for_each(GuestGroup::kill);
             }
             if ended || unwanted {
                 return self.end();
@@ -89,7 +93,10 @@ impl Execution {
     /// Waits for its end, and gives its code.
     fn end(self) -> io::Result<i32> {
         let status = waitpid(self.child, None);
-        self.group.end();
+        match self.group {
+            Some(group) if self.spares => group.leave(),
+            group => drop(group.map(GuestGroup::end)),
+        }
         match status? {
             WaitStatus::Exited(_, code) => Ok(code),
             WaitStatus::Signaled(_, signal, _) => Ok(128 + signal as i32),

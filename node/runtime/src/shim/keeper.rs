@@ -28,9 +28,17 @@ const CHUNK: usize = 8 * 1024;
 /// Exit code when it is not known.
 pub(crate) const UNKNOWN_CODE: i32 = 255;
 
+/// What comes along with a start.
+pub(super) enum Given {
+    /// How long each of its secrets and configs is, and the file with them.
+    Values(Vec<usize>, Vec<OwnedFd>),
+    /// The streams of a caller, and whether the container's input ends with his.
+    Caller(Vec<OwnedFd>, bool),
+}
+
 /// Starts the container in a folder and stays with it. The result is the keeper's own exit code.
-pub(super) fn start(folder: &Folder, sizes: &[usize], contents: Vec<OwnedFd>, reply: OwnedFd) -> i32 {
-    match try_start(folder, sizes, contents, reply) {
+pub(super) fn start(folder: &Folder, given: Given, reply: OwnedFd) -> i32 {
+    match try_start(folder, given, reply) {
         Ok(()) => 0,
         Err((error, reply)) => {
             message::reply(&reply, &Reply::Failed(format!("cannot start the container: {error}")));
@@ -39,7 +47,7 @@ pub(super) fn start(folder: &Folder, sizes: &[usize], contents: Vec<OwnedFd>, re
     }
 }
 
-fn try_start(folder: &Folder, sizes: &[usize], contents: Vec<OwnedFd>, reply: OwnedFd) -> Result<(), (io::Error, OwnedFd)> {
+fn try_start(folder: &Folder, given: Given, reply: OwnedFd) -> Result<(), (io::Error, OwnedFd)> {
     let prepared = || {
         let lock = lock(folder)?;
         if folder.state().exists() {
@@ -49,12 +57,24 @@ fn try_start(folder: &Folder, sizes: &[usize], contents: Vec<OwnedFd>, reply: Ow
         let streams = stdio::connect(&record.config.spec.container)?;
         Ok((lock, Attached::new(folder), streams, record, rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?, child_signals()?))
     };
-    let (lock, attached, (ours, theirs, terminal), record, (pid_reader, pid_writer), children) = match prepared() {
+    let (lock, mut attached, (mut ours, mut theirs, terminal), record, (pid_reader, pid_writer), children) = match prepared() {
         Ok(prepared) => prepared,
         Err(error) => return Err((error, reply)),
     };
+    let (sizes, contents) = match given {
+        Given::Values(sizes, contents) => (sizes, contents),
+        Given::Caller(mut streams, once) => {
+            if let Some(input) = streams.first_mut().filter(|_| once && ours.input.is_some()) {
+                // The keeper is left with a pipe that nobody writes to.
+                std::mem::swap(input, &mut theirs.input);
+                ours.input = None;
+            }
+            attached.admit_first(streams);
+            Default::default()
+        }
+    };
     // Moved into the launcher, so that no end of theirs stays here.
-    let launcher = fork::child(|| launch::run(folder, &record, (sizes, contents), theirs, &pid_writer, &reply));
+    let launcher = fork::child(|| launch::run(folder, &record, (&sizes, contents), theirs, &pid_writer, &reply));
     if let Err(error) = launcher {
         return Err((error, reply));
     }
@@ -169,7 +189,8 @@ impl<'a> Keeper<'a> {
     /// Waits for output or for `other`, and takes the output.
     fn pump(&mut self, other: std::os::fd::BorrowedFd<'_>) {
         let mut fds = vec![PollFd::new(other, PollFlags::POLLIN)];
-        fds.extend(self.ours.readers.iter().flatten().map(|reader| PollFd::new(reader.as_fd(), PollFlags::POLLIN)));
+        let readers = self.ours.readers.iter().flatten().filter(|_| !self.attached.is_behind());
+        fds.extend(readers.map(|reader| PollFd::new(reader.as_fd(), PollFlags::POLLIN)));
         let own = fds.len();
         fds.extend(self.attached.awaited());
         // An error is a signal or a momentary lack of memory: the loop looks again.
@@ -179,7 +200,9 @@ impl<'a> Keeper<'a> {
         if is_called {
             self.attached.attend();
         }
-        self.drain();
+        if !self.attached.is_behind() {
+            self.drain();
+        }
     }
 
     /// Takes what the streams have now.
@@ -207,13 +230,14 @@ impl<'a> Keeper<'a> {
             self.drain();
         }
         if let Some(log) = &mut self.log {
-            log.finish(now_ns());
+            log.finish(now_ns(), self.record.config.standalone.is_some());
         }
         let oom = code != 0 && self.record.layout.oom_kills(&self.record.cgroup) > 0;
         self.remove_cgroup();
         let exit = Exit { code, oom, at: now_ns() / 1_000_000, error };
         // Without this file the agent reports an unknown end: it is all that can be done on a full disk.
         let _ = record::save(&self.folder.exit(), &exit, true);
+        self.attached.part();
     }
 
     fn has_output(&self) -> bool {

@@ -24,6 +24,8 @@ const DESCRIPTORS: usize = 4;
 pub(crate) enum Verb {
     /// Start the prepared container. Its secrets and configs come along, in one file; so long is each.
     Start(Vec<usize>),
+    /// Start it for a caller whose three streams come along. With `once` the first is the container's own input.
+    StartAttached { once: bool },
     /// Take over a container whose keeper died.
     Adopt,
     /// Run a check inside the container.
@@ -32,6 +34,8 @@ pub(crate) enum Verb {
     Exec(Exec),
     /// Copy files into or out of the container, with the three streams that come along.
     Copy(Copy),
+    /// The same with a container that does not run.
+    Visit(Copy),
 }
 
 /// One request.

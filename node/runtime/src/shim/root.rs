@@ -30,6 +30,8 @@ pub(super) fn mount(folder: &Folder, record: &Record) -> io::Result<OwnedFd> {
     unsafe { unshare_unsafe(UnshareFlags::NEWNS) }?;
     // What is mounted here must not be seen outside; what the host mounts or takes away later may come in.
     mount_change("/", MountPropagationFlags::REC | MountPropagationFlags::DOWNSTREAM)?;
+    // An earlier mount may have left its mark there, over which the kernel mounts nothing.
+    let _ = record.config.standalone.as_ref().map(|_| std::fs::remove_dir_all(folder.work()));
     for dir in [folder.upper(), folder.work(), folder.stage()] {
         private_dir(&dir)?;
     }
@@ -38,7 +40,8 @@ pub(super) fn mount(folder: &Folder, record: &Record) -> io::Result<OwnedFd> {
     private_dir(&folder.root())?;
     // The upper folder's mode is that of the root directory inside.
     rustix::fs::chmod(folder.upper(), Mode::from_raw_mode(0o755))?;
-    mount_stacked(&lower_dirs(folder, &record.layers)?, &folder.upper(), &folder.work(), &folder.root())?;
+    let layers = lower_dirs(folder, &record.layers)?;
+    mount_stacked(&layers, &folder.upper(), &folder.work(), &folder.root(), record.config.is_lasting())?;
     Ok(rustix::fs::open(folder.root(), OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?)
 }
 
@@ -53,25 +56,25 @@ pub(super) fn lower_dirs(folder: &Folder, layers: &[PathBuf]) -> io::Result<Vec<
 }
 
 /// Mounts layers, the topmost first, below a folder that takes what is written.
-pub(super) fn mount_stacked(layers: &[PathBuf], upper: &Path, work: &Path, at: &Path) -> io::Result<()> {
+pub(super) fn mount_stacked(layers: &[PathBuf], upper: &Path, work: &Path, at: &Path, is_lasting: bool) -> io::Result<()> {
     let moved = |mounted: OwnedFd| move_mount(&mounted, "", CWD, at, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH);
-    match overlay::stack(layers, upper, work).and_then(moved) {
+    match overlay::stack(layers, upper, work, is_lasting).and_then(moved) {
         // Kernels before 6.8 do not take layers one by one, and no kernel takes a path of more than 255 bytes in this way. One text of options
         // is what they have always taken: a page of text at most.
         Err(Errno::INVAL) => {
-            let options = overlay_options(layers, upper, work)?;
+            let options = overlay_options(layers, upper, work, is_lasting)?;
             Ok(rustix::mount::mount("overlay", at, "overlay", MountFlags::empty(), options.as_c_str())?)
         }
         other => Ok(other?),
     }
 }
 
-fn overlay_options(layers: &[PathBuf], upper: &Path, work: &Path) -> io::Result<CString> {
+fn overlay_options(layers: &[PathBuf], upper: &Path, work: &Path, is_lasting: bool) -> io::Result<CString> {
     // A colon ends a layer, a comma ends an option, a backslash takes away such meanings.
     let escaped = |path: &Path| path.as_os_str().as_bytes().iter().flat_map(|byte| escape(*byte)).collect::<Vec<u8>>();
     let lower: Vec<Vec<u8>> = layers.iter().map(|layer| escaped(layer)).collect();
     let parts = [b"lowerdir=".to_vec(), lower.join(&b':'), b",upperdir=".to_vec(), escaped(upper), b",workdir=".to_vec(), escaped(work)];
-    CString::new([parts.concat(), b",volatile".to_vec()].concat()).map_err(io::Error::other)
+    CString::new([parts.concat(), if is_lasting { Vec::new() } else { b",volatile".to_vec() }].concat()).map_err(io::Error::other)
 }
 
 fn escape(byte: u8) -> Vec<u8> {
@@ -138,7 +141,7 @@ mod tests {
     #[test]
     fn options_of_odd_paths_are_escaped() {
         let layers = [PathBuf::from("/a:b"), PathBuf::from("/c,d")];
-        let options = overlay_options(&layers, Path::new("/u"), Path::new("/w\\x")).unwrap();
+        let options = overlay_options(&layers, Path::new("/u"), Path::new("/w\\x"), false).unwrap();
         assert_eq!(options.to_str().unwrap(), r"lowerdir=/a\:b:/c\,d,upperdir=/u,workdir=/w\\x,volatile");
     }
 }

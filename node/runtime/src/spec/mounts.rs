@@ -46,7 +46,8 @@ const SHM_SIZE: &str = "size=65536k";
 /// All mounts, in the order in which they are made.
 pub(super) fn mounts(record: &Record, paths: HostPaths<'_>) -> Result<Value, SpecError> {
     let spec = &record.config.spec.container;
-    let mut all = system_mounts(&spec.isolation);
+    let more = record.config.standalone.clone().unwrap_or_default();
+    let mut all = system_mounts(&spec.isolation, more.shm_size);
     all.extend(cgroup_mounts(record));
     let access = if spec.read_only { "ro" } else { "rw" };
     for (target, source) in [("/etc/resolv.conf", paths.resolv_conf), ("/etc/hostname", paths.hostname), ("/etc/hosts", paths.hosts)] {
@@ -57,7 +58,7 @@ pub(super) fn mounts(record: &Record, paths: HostPaths<'_>) -> Result<Value, Spe
     }
     let mut volumes = (0..).map(|place: usize| paths.volumes.join(place.to_string()));
     for mount in &wanted(record) {
-        all.push(user_mount(mount, &mut volumes)?);
+        all.push(user_mount(mount, &mut volumes, more.executable.contains(&mount.target))?);
     }
     // Last: a file system of the user's own may be where they go.
     for (place, value) in spec.values.iter().enumerate().filter(|(_, value)| !value.fills) {
@@ -70,14 +71,15 @@ pub(super) fn mounts(record: &Record, paths: HostPaths<'_>) -> Result<Value, Spe
     Ok(Value::Array(all))
 }
 
-fn system_mounts(isolation: &Isolation) -> Vec<Value> {
+fn system_mounts(isolation: &Isolation, shm_size: u64) -> Vec<Value> {
+    let shm_size = if shm_size == 0 { SHM_SIZE.to_owned() } else { format!("size={shm_size}") };
     let mount =
         |target: &str, kind: &str, options: &[&str]| json!({ "destination": target, "type": kind, "source": kind, "options": options });
     let shm = match isolation.has(Shared::Ipc) {
         true => {
             json!({ "destination": "/dev/shm", "type": "bind", "source": "/dev/shm", "options": ["rbind", "rprivate", "nosuid", "noexec", "nodev"] })
         }
-        false => mount("/dev/shm", "tmpfs", &["nosuid", "noexec", "nodev", "mode=1777", SHM_SIZE]),
+        false => mount("/dev/shm", "tmpfs", &["nosuid", "noexec", "nodev", "mode=1777", &shm_size]),
     };
     vec![
         mount("/proc", "proc", &["nosuid", "noexec", "nodev"]),
@@ -136,7 +138,7 @@ pub(crate) fn is_volume_name(name: &str) -> bool {
     name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 
-fn user_mount(mount: &Mount, volumes: &mut impl Iterator<Item = PathBuf>) -> Result<Value, SpecError> {
+fn user_mount(mount: &Mount, volumes: &mut impl Iterator<Item = PathBuf>, is_executable: bool) -> Result<Value, SpecError> {
     let target = &mount.target;
     if !target.starts_with('/') || target == "/" || target.contains('\0') || target.split('/').any(|part| part == "..") {
         return Err(SpecError(format!("the mount target `{target}` is not an absolute path below the root")));
@@ -158,6 +160,7 @@ fn user_mount(mount: &Mount, volumes: &mut impl Iterator<Item = PathBuf>) -> Res
         }
         MountKind::Tmpfs { size, mode } => {
             let mut options = vec!["nosuid".to_owned(), "nodev".to_owned(), "noexec".to_owned(), access.to_owned()];
+            options.retain(|option| option != "noexec" || !is_executable);
             options.push(format!("mode={:o}", mode.unwrap_or(0o1777) & 0o7777));
             options.extend(size.map(|bytes| format!("size={bytes}")));
             Ok(json!({ "destination": target, "type": "tmpfs", "source": "tmpfs", "options": options }))

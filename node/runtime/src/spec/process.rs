@@ -25,7 +25,7 @@ pub(super) fn process(record: &Record, accounts: &Accounts) -> Result<Value, Spe
         "capabilities": { "bounding": names, "effective": held, "permitted": held, "inheritable": [], "ambient": [] },
         "noNewPrivileges": spec.no_new_privileges,
         "rlimits": resources::rlimits(&spec.ulimits)?,
-        "oomScoreAdj": 0,
+        "oomScoreAdj": record.config.standalone.as_ref().map_or(0, |more| more.oom_score),
     }))
 }
 

@@ -8,30 +8,49 @@ use cluster_types::{Limits, NetworkMode, Shared, TaskSpec, Ulimit};
 use serde_json::{Value, json};
 
 use super::SpecError;
+use crate::Standalone;
 
 /// Length of a CPU accounting period, in microseconds (Docker's and the kernel's default).
-const CPU_PERIOD: u64 = 100_000;
+pub(crate) const CPU_PERIOD: u64 = 100_000;
 
 /// Smallest CPU quota that the kernel takes, in microseconds.
 const MIN_CPU_QUOTA: u64 = 1_000;
 
 /// Resources of the control group; a zero limit is none, but for processes.
-pub(super) fn resources(limits: &Limits, devices: Value) -> Value {
+pub(super) fn resources(limits: &Limits, more: &Standalone, devices: Value) -> Value {
+    let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
+    let (has_memory, quota) = (limits.memory > 0, cpu_quota(limits));
+    let settings = [
+        ("memory", "limit", has_memory.then(|| json!(bytes(limits.memory)))),
+        ("memory", "swap", has_memory.then(|| json!(memory_and_swap(limits, more)))),
+        ("memory", "reservation", (more.memory_reservation > 0).then(|| json!(bytes(more.memory_reservation)))),
+        ("cpu", "period", quota.map(|_| json!(CPU_PERIOD))),
+        ("cpu", "quota", quota.map(|quota| json!(quota))),
+        ("cpu", "shares", (more.cpu_shares > 0).then(|| json!(more.cpu_shares))),
+        ("cpu", "cpus", (!more.cpus.is_empty()).then(|| json!(more.cpus))),
+        ("pids", "limit", most_processes(limits).map(|most| json!(most))),
+    ];
     let mut resources = json!({ "devices": devices });
-    if limits.memory > 0 {
-        // Memory and swap together: no swap beyond the limit, as for a swarm service.
-        let bytes = i64::try_from(limits.memory).unwrap_or(i64::MAX);
-        resources["memory"] = json!({ "limit": bytes, "swap": bytes });
-    }
-    if limits.nano_cpus > 0 {
-        let quota = (limits.nano_cpus / (1_000_000_000 / CPU_PERIOD)).max(MIN_CPU_QUOTA);
-        resources["cpu"] = json!({ "period": CPU_PERIOD, "quota": quota.min(i64::MAX.unsigned_abs()) });
-    }
-    let pids = if limits.pids == 0 { PIDS } else { limits.pids };
-    if pids < PIDS_MAX {
-        resources["pids"] = json!({ "limit": pids });
+    for (controller, key, value) in settings {
+        if let Some(value) = value {
+            resources[controller][key] = value;
+        }
     }
     resources
+}
+
+/// There is no swap beyond the limit, as for a swarm service, unless that is asked for.
+pub(crate) fn memory_and_swap(limits: &Limits, more: &Standalone) -> i64 {
+    if more.memory_and_swap == 0 { i64::try_from(limits.memory).unwrap_or(i64::MAX) } else { more.memory_and_swap }
+}
+
+/// Microseconds in each period.
+pub(crate) fn cpu_quota(limits: &Limits) -> Option<u64> {
+    (limits.nano_cpus > 0).then(|| (limits.nano_cpus / (1_000_000_000 / CPU_PERIOD)).max(MIN_CPU_QUOTA))
+}
+
+pub(crate) fn most_processes(limits: &Limits) -> Option<u64> {
+    Some(if limits.pids == 0 { PIDS } else { limits.pids }).filter(|most| *most < PIDS_MAX)
 }
 
 /// Limits of the process. Names as in `setrlimit(2)`, lower case without `RLIMIT_`.

@@ -25,6 +25,7 @@ fn record(spec: TaskSpec, image: ImageSettings) -> Record {
             addresses: Vec::new(),
             generic: Default::default(),
             beside: None,
+            standalone: None,
         },
         image_id: "sha256:0".to_owned(),
         image,

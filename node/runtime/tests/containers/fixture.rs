@@ -116,6 +116,7 @@ impl Host {
             addresses: self.addresses.clone(),
             generic: Default::default(),
             beside: None,
+            standalone: None,
         }
     }
 

@@ -19,7 +19,7 @@ pub(super) fn mount(folder: &Folder, tree: &Tree, place: usize, at: &Path) -> io
         private_dir(dir)?;
     }
     rustix::fs::chmod(&upper, Mode::from_raw_mode(0o755))?;
-    root::mount_stacked(&root::lower_dirs(folder, &tree.layers)?, &upper, &work, &whole)?;
+    root::mount_stacked(&root::lower_dirs(folder, &tree.layers)?, &upper, &work, &whole, false)?;
     let files = rustix::fs::open(&whole, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
     let path = if tree.source.trim_matches('/').is_empty() { "." } else { tree.source.trim_matches('/') };
     let source = root::open_in(files.as_fd(), path, OFlags::PATH | OFlags::CLOEXEC)?;

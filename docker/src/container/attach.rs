@@ -1,0 +1,47 @@
+//! Connects a client with the process of a container. The container goes on when he goes.
+
+use std::sync::Arc;
+
+use cluster_runtime::{LogOptions, Runtime as _};
+use futures::StreamExt as _;
+use http::StatusCode;
+
+use super::{logs, named};
+use crate::engine::Engine;
+use crate::wire::hijack::{self, Wanted};
+use crate::wire::{Answer, Call, Fault, reply};
+
+pub(super) async fn attach(engine: &Arc<Engine>, mut call: Call) -> Answer {
+    let (plain, container) = named(engine, &call).await?;
+    let spec = &container.wish.spec.container;
+    let wanted = Wanted {
+        has_terminal: spec.tty,
+        input: call.flag("stdin") && spec.interactive,
+        output: call.flag("stdout"),
+        errors: call.flag("stderr"),
+    };
+    let attaching = if call.flag("stream") { Some(plain.attach(&container).await?) } else { None };
+    let past = if call.flag("logs") { plain.runtime().logs(container.task, LogOptions::default()).await.ok() } else { None };
+    hijack::take(&mut call, wanted, async move |mut line| {
+        let mut past = futures::stream::iter(past).flatten();
+        while let Some(Ok(written)) = past.next().await {
+            if !line.say(written.stderr, &logs::text(&written, false, false)).await {
+                return;
+            }
+        }
+        if let Some(Some(execution)) = futures::future::OptionFuture::from(attaching).await {
+            line.join(execution, wanted.has_terminal).await;
+        }
+        line.close().await;
+    })
+}
+
+pub(super) async fn websocket(_: &Arc<Engine>, _: Call) -> Answer {
+    Err(Fault::refused("there is no attaching over a WebSocket: use POST /containers/{id}/attach"))
+}
+
+pub(super) async fn resize(engine: &Arc<Engine>, call: Call) -> Answer {
+    let (plain, container) = named(engine, &call).await?;
+    plain.resize(&container, crate::exec::size(&call)?).await?;
+    reply::empty(StatusCode::OK)
+}

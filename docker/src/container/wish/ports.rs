@@ -1,0 +1,55 @@
+//! The ports that a container opens on its host.
+
+use std::net::IpAddr;
+
+use cluster_types::{Protocol, PublishMode, PublishedPort};
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use super::Host;
+use crate::wire::Fault;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Binding {
+    host_ip: String,
+    host_port: String,
+}
+
+/// Those that are named, and with `-P` the others that it exposes.
+pub(super) fn read(host: &Host, exposed: &Map<String, Value>, warnings: &mut Vec<String>) -> Result<Vec<PublishedPort>, Fault> {
+    let mut ports = Vec::new();
+    for (inside, bindings) in &host.port_bindings {
+        for binding in bindings {
+            match binding.port(inside)? {
+                Some(port) => ports.push(port),
+                None => warnings.push(format!("Port {inside} is not opened at {}: containers have no IPv6.", binding.host_ip)),
+            }
+        }
+    }
+    for inside in exposed.keys().filter(|_| host.publish_all_ports) {
+        let port = Binding::default().port(inside)?;
+        ports.extend(port.filter(|port| ports.iter().all(|other| (other.target, other.protocol) != (port.target, port.protocol))));
+    }
+    Ok(ports)
+}
+
+impl Binding {
+    fn port(&self, inside: &str) -> Result<Option<PublishedPort>, Fault> {
+        let number = |text: &str| {
+            text.parse().map_err(|_| Fault::bad(format!("invalid port specification: {text:?}: say one port, or none for any")))
+        };
+        let (target, protocol) = match inside.split_once('/').unwrap_or((inside, "tcp")) {
+            (target, "tcp") => (number(target)?, Protocol::Tcp),
+            (target, "udp") => (number(target)?, Protocol::Udp),
+            (_, other) => return Err(Fault::bad(format!("invalid protocol {other}: ports are tcp or udp"))),
+        };
+        let address = match if self.host_ip.is_empty() { "0.0.0.0" } else { &self.host_ip }.parse() {
+            Ok(IpAddr::V4(address)) => Some(address).filter(|address| !address.is_unspecified()),
+            Ok(IpAddr::V6(_)) => return Ok(None),
+            Err(_) => return Err(Fault::bad(format!("invalid host address: {:?}", self.host_ip))),
+        };
+        let published = if self.host_port.is_empty() { 0 } else { number(&self.host_port)? };
+        Ok(Some(PublishedPort { target, published, protocol, mode: PublishMode::Host, address }))
+    }
+}

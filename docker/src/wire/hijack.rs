@@ -1,0 +1,116 @@
+//! A connection that carries the streams of a process: what the client sends is its input, and its output goes back in frames.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cluster_runtime::Execution;
+use futures::{Stream, StreamExt as _, stream};
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
+use tokio::time::{Instant, timeout};
+use tokio_util::io::{ReaderStream, StreamReader};
+
+use super::{Answer, Call, Version, frame, reply};
+
+/// Bytes that are read at once.
+const CHUNK: usize = 64 << 10;
+/// What a process has left behind may hold its streams open. For so long in all they are listened to after its end.
+const AFTERMATH: Duration = Duration::from_secs(1);
+
+/// Which streams a client wants.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Wanted {
+    pub(crate) has_terminal: bool,
+    pub(crate) input: bool,
+    pub(crate) output: bool,
+    pub(crate) errors: bool,
+}
+
+/// The client's side.
+pub(crate) struct Line {
+    input: Box<dyn AsyncRead + Send + Unpin>,
+    output: Box<dyn AsyncWrite + Send + Unpin>,
+    wanted: Wanted,
+}
+
+/// Answers with the head at once, and gives `work` the connection. That is dropped when the client is gone.
+pub(crate) fn take<F>(call: &mut Call, wanted: Wanted, work: impl FnOnce(Line) -> F + Send + 'static) -> Answer
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let gone = call.gone.clone();
+    let Some(upgrade) = call.upgrade() else {
+        let (output, sent) = tokio::io::duplex(CHUNK);
+        let line = Line { input: Box::new(StreamReader::new(call.body())), output: Box::new(output), wanted };
+        tokio::spawn(gone.run_until_cancelled_owned(work(line)));
+        return reply::stream(frame::media_type(true, Version::OWN), ReaderStream::with_capacity(sent, CHUNK));
+    };
+    tokio::spawn(gone.run_until_cancelled_owned(async move {
+        let Ok(connection) = upgrade.await else { return };
+        let (input, output) = tokio::io::split(TokioIo::new(connection));
+        work(Line { input: Box::new(input), output: Box::new(output), wanted }).await;
+    }));
+    reply::switching("tcp", frame::media_type(wanted.has_terminal, call.version))
+}
+
+impl Line {
+    /// Sends output; false when the client is gone.
+    pub(crate) async fn say(&mut self, is_stderr: bool, bytes: &[u8]) -> bool {
+        say(&mut self.output, self.wanted, is_stderr, bytes).await
+    }
+
+    /// Connects a process until it has ended and all its output is sent, and gives how it ended. None when the client went first.
+    /// With `detaches`, the end of his input is that.
+    pub(crate) async fn join(&mut self, execution: Execution, detaches: bool) -> Option<Result<i32, String>> {
+        let (Execution { mut input, output, errors, ended, .. }, Self { input: typed, output: shown, wanted }) = (execution, self);
+        let wanted = *wanted;
+        let feed = async move {
+            if wanted.input {
+                // A process need not read all.
+                let _ = tokio::io::copy_buf(&mut tokio::io::BufReader::with_capacity(CHUNK, typed), &mut input).await;
+            }
+            drop(input);
+            if !(detaches && wanted.input) {
+                std::future::pending::<()>().await;
+            }
+        };
+        let show = async {
+            let (mut pieces, mut ended) = (pin!(stream::select(pieces(output, false), pieces(errors, true))), ended);
+            let end = loop {
+                tokio::select! {
+                    end = &mut ended => break end,
+                    Some((is_stderr, bytes)) = pieces.next() => say(shown, wanted, is_stderr, &bytes).await.then_some(())?,
+                }
+            };
+            let (mut left, mut asked) = (AFTERMATH, Instant::now());
+            while let Ok(Some((is_stderr, bytes))) = timeout(left, pieces.next()).await {
+                left = left.saturating_sub(asked.elapsed());
+                say(shown, wanted, is_stderr, &bytes).await.then_some(())?;
+                asked = Instant::now();
+            }
+            Some(end.map_err(|error| error.to_string()))
+        };
+        tokio::select! {
+            end = show => end,
+            () = feed => None,
+        }
+    }
+
+    /// Ends the output. A socket that is closed with input still in it would reach the client as an error.
+    pub(crate) async fn close(mut self) {
+        if self.output.shutdown().await.is_ok() {
+            drop(timeout(AFTERMATH, tokio::io::copy(&mut self.input, &mut tokio::io::sink())).await);
+        }
+    }
+}
+
+async fn say(to: &mut (impl AsyncWrite + Unpin), wanted: Wanted, is_stderr: bool, bytes: &[u8]) -> bool {
+    let is_wanted = if is_stderr { wanted.errors } else { wanted.output };
+    !is_wanted || to.write_all(&frame::output(wanted.has_terminal, is_stderr, bytes)).await.is_ok() && to.flush().await.is_ok()
+}
+
+/// A terminal ends with an error.
+fn pieces(from: impl AsyncRead, is_stderr: bool) -> impl Stream<Item = (bool, Bytes)> {
+    ReaderStream::with_capacity(from, CHUNK).filter_map(move |piece| std::future::ready(piece.ok().map(|bytes| (is_stderr, bytes))))
+}

@@ -1,0 +1,105 @@
+//! The networks that a host has for itself, with their names: those of containers that belong to no service. They are items of the view like any other,
+//! but no manager tells them and no other host hears of them. Where they meet addresses of the cluster, those count.
+
+use cluster_types::{NetworkPool, NodeId, OwnView, Subnet, ViewKey};
+
+use super::*;
+use crate::rules::desired::own;
+
+/// Stands for a host that is in no cluster.
+const NO_NODE: NodeId = NodeId::from_bits(0);
+
+impl HostNetwork {
+    /// Takes all of them: the kernel is where they want it when this returns.
+    ///
+    /// # Errors
+    /// As [`HostNetwork::apply`].
+    pub async fn apply_local(&self, items: ViewItems) -> Result<(), NetworkError> {
+        let mut state = self.shared.state.lock().await;
+        if state.closed || state.local == items && (state.settled || items.is_empty()) {
+            return Ok(());
+        }
+        if let Err(error) = self.shared.saved_local.save(Version::default(), None, &items) {
+            tracing::warn!(%error, "this host's own networks are not on disk");
+        }
+        state.local = items;
+        self.shared.view.send_replace(state.view());
+        self.settle(&mut state).await
+    }
+
+    /// The addresses of the cluster, as far as this host knows them.
+    pub async fn cluster_subnets(&self) -> Vec<Subnet> {
+        subnets(&self.shared.state.lock().await.told)
+    }
+}
+
+impl State {
+    /// The view that is to be applied.
+    pub(super) fn view(&self) -> Arc<ViewItems> {
+        join(self.silence.leave_out(&self.told), &self.local)
+    }
+}
+
+/// Whether a view has this host's own networks alone.
+pub(super) fn is_alone(view: &ViewItems) -> bool {
+    own(view).is_some_and(|own| own.node == NO_NODE)
+}
+
+/// One view of both.
+pub(super) fn join(mut told: Arc<ViewItems>, local: &ViewItems) -> Arc<ViewItems> {
+    if local.is_empty() {
+        return told;
+    }
+    let taken = subnets(&told);
+    let is_free = |item: &ViewItem| subnet(item).is_none_or(|subnet| !taken.iter().any(|taken| taken.overlaps(subnet)));
+    let view = Arc::make_mut(&mut told);
+    view.extend(local.iter().filter(|(_, item)| is_free(item)).map(|(key, item)| (*key, Arc::clone(item))));
+    // Rules need a host with a number. Its pool is one that no network is given, and it has no overlay.
+    let pool = Subnet::around(Ipv4Addr::new(169, 254, 2, 0), 24).map(|pool| NetworkPool { pool, network_prefix: 24, data_port: 0 });
+    if let Some(pool) = pool {
+        view.entry(ViewKey::Own).or_insert_with(|| Arc::new(ViewItem::Own(OwnView { node: NO_NODE, number: 1, pool })));
+    }
+    told
+}
+
+fn subnets(view: &ViewItems) -> Vec<Subnet> {
+    let blocks = view.values().flat_map(|item| if let ViewItem::Peer(peer) = &**item { peer.blocks.as_slice() } else { &[] });
+    let pool = own(view).map(|own| own.pool.pool);
+    let outside = blocks.copied().filter(|block| pool.is_none_or(|pool| !pool.covers(*block)));
+    pool.into_iter().chain(view.values().filter_map(|item| subnet(item))).chain(outside).collect()
+}
+
+fn subnet(item: &ViewItem) -> Option<Subnet> {
+    if let ViewItem::Network(network) = item { Some(network.subnet) } else { None }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_types::{Delivered as _, NetworkView};
+
+    use super::*;
+
+    fn items(items: impl IntoIterator<Item = ViewItem>) -> ViewItems {
+        items.into_iter().map(|item| (item.key(), Arc::new(item))).collect()
+    }
+
+    fn network(number: u128, subnet: &str) -> ViewItem {
+        ViewItem::Network(NetworkView {
+            id: NetworkId::from_bits(number),
+            name: String::new(),
+            subnet: subnet.parse().unwrap(),
+            internal: false,
+        })
+    }
+
+    #[test]
+    fn a_network_of_the_host_gives_way_to_the_cluster() {
+        let local = items([network(7, "172.24.0.0/20"), network(8, "10.200.0.0/24")]);
+        let own = ViewItem::Own(OwnView { node: NodeId::from_bits(3), number: 2, pool: NetworkPool::standard() });
+        let joined = join(Arc::new(items([own.clone()])), &local);
+        assert_eq!(*joined, items([own, network(7, "172.24.0.0/20")]));
+        let alone = join(Arc::default(), &local);
+        assert!(!is_alone(&joined) && is_alone(&alone) && alone.len() == 3);
+        assert!(join(Arc::default(), &ViewItems::new()).is_empty());
+    }
+}

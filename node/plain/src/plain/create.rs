@@ -1,0 +1,110 @@
+//! Makes a container, and changes what one is to be. Nothing runs yet: addresses and ports are taken at the start, so that a successor can wait beside the old one.
+
+use std::sync::Arc;
+
+use cluster_types::{NetworkMode, TaskId};
+
+use super::entry::Entry;
+use super::{Book, Plain};
+use crate::container::is_name;
+use crate::{Container, PlainError, State, Wish, container_id, now_ns};
+
+impl Plain {
+    /// Makes it, with the volumes that it names and that are missing. Without a name or a host name it has those of its id.
+    ///
+    /// # Errors
+    /// When its name is taken, its image is gone, or the disk fails.
+    pub async fn create(&self, mut wish: Wish) -> Result<Arc<Container>, PlainError> {
+        let task = TaskId::from_bits(rand::random());
+        let id = container_id(task);
+        if wish.name.is_empty() {
+            wish.name = format!("container_{}", &id[..8]);
+        }
+        if wish.spec.network != NetworkMode::Host && !wish.spec.container.isolation.has(cluster_types::Shared::Uts) {
+            wish.spec.container.hostname.get_or_insert_with(|| id[..12].to_owned());
+        }
+        let image = self
+            .config
+            .images
+            .hold(&wish.spec.container.image)
+            .map_err(|_| PlainError::Missing(format!("No such image: {}", wish.image)))?;
+        self.book().claim(&wish.name, &id)?;
+        let name = wish.name.clone();
+        let entry = Entry::new(Container { task, id, created_ns: now_ns(), wish, state: State::default(), is_task: false }, Some(image));
+        let turn = entry.turn().await;
+        if let Err(error) = self.furnish(&entry).await {
+            self.book().names.remove(&name);
+            drop(self.discard(&entry, true).await);
+            return Err(error);
+        }
+        self.tell(&entry.now(), "create", &[]);
+        drop(turn);
+        Ok(entry.now())
+    }
+
+    async fn furnish(&self, entry: &Arc<Entry>) -> Result<(), PlainError> {
+        let now = self.take_volumes(entry).await?;
+        self.save(entry).await?;
+        // It has a folder from now on, into which files can be copied.
+        Ok(self.runtime().renew(&now.at_rest()).await?)
+    }
+
+    /// Gives it another name.
+    ///
+    /// # Errors
+    /// When that is none, or is taken.
+    pub async fn rename(&self, container: &Container, name: &str) -> Result<(), PlainError> {
+        let entry = self.entry(container)?;
+        let _turn = entry.turn().await?;
+        let old = entry.now().wish.name.clone();
+        if old == name {
+            return Err(PlainError::Invalid("Renaming a container with the same name as its current name".to_owned()));
+        }
+        self.book().claim(name, &container.id)?;
+        let outcome = self.amend(&entry, |wish| name.clone_into(&mut wish.name)).await;
+        self.book().names.remove(if outcome.is_ok() { old.as_str() } else { name });
+        self.tell(&*outcome?, "rename", &[("oldName", format!("/{old}"))]);
+        self.tell_data_path().await
+    }
+
+    /// Gives it other limits and another policy, also while it runs. `change` changes nothing else, or says why it cannot.
+    ///
+    /// # Errors
+    /// What `change` refuses, or the kernel.
+    pub async fn update(&self, container: &Container, change: impl FnOnce(&mut Wish) -> Result<(), String>) -> Result<(), PlainError> {
+        let entry = self.entry(container)?;
+        let _turn = entry.turn().await?;
+        let old = entry.now();
+        let mut wish = old.wish.clone();
+        change(&mut wish).map_err(PlainError::Invalid)?;
+        if old.state.phase.has_process() {
+            let limit = |wish: &Wish| self.runtime().limit(old.task, &wish.spec.limits, &wish.standalone);
+            limit(&wish).inspect_err(|_| drop(limit(&old.wish)))?;
+        }
+        self.tell(&*self.amend(&entry, |old| *old = wish).await?, "update", &[]);
+        Ok(())
+    }
+
+    /// Changes what it is to be; nothing when the disk does not take it.
+    pub(super) async fn amend(&self, entry: &Entry, change: impl FnOnce(&mut Wish)) -> Result<Arc<Container>, PlainError> {
+        let old = entry.now();
+        let new = entry.change(|now| change(&mut now.wish));
+        self.save(entry).await.inspect_err(|_| drop(entry.change(|now| now.wish = old.wish.clone())))?;
+        Ok(new)
+    }
+}
+
+impl Book {
+    fn claim(&mut self, name: &str, id: &str) -> Result<(), PlainError> {
+        if !is_name(name) {
+            return Err(PlainError::Invalid(format!("Invalid container name ({name}), only [a-zA-Z0-9][a-zA-Z0-9_.-] are allowed")));
+        }
+        if let Some(other) = self.names.get(name) {
+            return Err(PlainError::Conflict(format!(
+                "Conflict. The container name \"/{name}\" is already in use by container \"{other}\". You have to remove (or rename) that container to be able to reuse that name."
+            )));
+        }
+        self.names.insert(name.to_owned(), id.to_owned());
+        Ok(())
+    }
+}

@@ -1,0 +1,99 @@
+//! The beginning: reads what is on disk, and goes on with each container where the last daemon left it. Of what runs, the runtime knows more.
+
+use std::sync::{Arc, Mutex};
+
+use cluster_runtime::Runtime as _;
+use cluster_types::ContainerPhase;
+
+use super::entry::Entry;
+use super::{Book, Plain, PlainConfig};
+use crate::shelf::Shelf;
+use crate::{BRIDGE, Container, Network, Phase, PlainError, Restart, Volume};
+
+impl Plain {
+    /// See the module.
+    ///
+    /// # Errors
+    /// When its folder cannot be used.
+    pub async fn open(config: PlainConfig) -> Result<Arc<Self>, PlainError> {
+        let shelf = |name: &str| Shelf::open(config.dir.join(name));
+        let (containers, networks, volumes) = (shelf("containers")?, shelf("networks")?, shelf("volumes")?);
+        let book = Mutex::new(Book {
+            networks: networks.load::<Network>()?.into_iter().map(|network| (network.key, network)).collect(),
+            volumes: volumes.load::<Volume>()?.into_iter().map(|volume| (volume.name.clone(), volume)).collect(),
+            ..Book::default()
+        });
+        let plain = Arc::new(Self {
+            config,
+            containers,
+            networks,
+            volumes,
+            book,
+            journal: Default::default(),
+            networking: Default::default(),
+            storing: Default::default(),
+        });
+        for container in plain.containers.load()? {
+            plain.adopt(container).await;
+        }
+        plain.tidy().await;
+        let entries: Vec<_> = plain.book().containers.values().cloned().collect();
+        for entry in entries {
+            tokio::spawn(Arc::clone(&plain).resume(entry));
+        }
+        Ok(plain)
+    }
+
+    async fn adopt(&self, mut container: Container) {
+        let observed = self.runtime().observe(container.task).await.unwrap_or_default();
+        if let (ContainerPhase::Running, false, Ok(record)) =
+            (observed.phase, container.state.phase.has_process(), self.runtime().record(container.task))
+        {
+            // The last daemon ended between the start and its note.
+            container.state.addresses = record.config.addresses.clone();
+            container.state.begin(&record, &observed, observed.at.0.saturating_mul(1_000_000));
+        }
+        if !container.state.phase.has_process() {
+            container.state.addresses.clear();
+        }
+        let image = self.config.images.hold(&container.wish.spec.container.image).ok();
+        let mut book = self.book();
+        book.used.extend(container.state.addresses.iter().map(|has| has.network));
+        book.names.insert(container.wish.name.clone(), container.id.clone());
+        book.containers.insert(container.id.clone(), Entry::new(container, image));
+    }
+
+    /// Nothing of this keeps a daemon from running its tasks.
+    async fn tidy(&self) {
+        let mut outcomes = Vec::new();
+        for task in self.runtime().standalones().into_iter().filter(|task| !self.containers.has(&task.to_string())) {
+            outcomes.push(self.runtime().remove(task).await.map_err(PlainError::from));
+        }
+        if self.network(BRIDGE).is_err() {
+            outcomes.push(self.add_network(Network::named(BRIDGE)).await.map(drop));
+        }
+        outcomes.push(self.tell_data_path().await);
+        outcomes.into_iter().filter_map(Result::err).for_each(|error| tracing::warn!(%error, "plain containers may lack something"));
+    }
+
+    async fn resume(self: Arc<Self>, entry: Arc<Entry>) {
+        let now = entry.now();
+        let outcome = match now.state.phase {
+            Phase::Running => return self.attend(entry).await,
+            Phase::Paused => {
+                // The runtime has let it go on.
+                let now = entry.change(|now| now.state.phase = Phase::Running);
+                drop(self.pause(&now).await);
+                return self.attend(entry).await;
+            }
+            Phase::Restarting => return self.start_again(entry).await,
+            Phase::Exited if now.wish.restart == Restart::Always => self.start(&now).await.map(drop),
+            Phase::Exited if now.wish.auto_remove => self.remove(&now, true, true).await,
+            Phase::Removing | Phase::Removed => self.remove(&now, true, now.wish.auto_remove).await,
+            Phase::Created | Phase::Exited => Ok(()),
+        };
+        if let Err(error) = outcome {
+            tracing::warn!(%error, container = now.wish.name, "it could not go on where the last daemon left it");
+        }
+    }
+}

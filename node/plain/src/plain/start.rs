@@ -1,0 +1,142 @@
+//! Starts a container: gives it addresses, names and ports, then a process, and somebody who attends it.
+
+use std::sync::Arc;
+
+use cluster_runtime::record::Record;
+use cluster_runtime::{ContainerConfig, Runtime as _};
+use cluster_types::{NetworkMode, Observed, ServiceId, TaskId, TaskSpec};
+
+use super::Plain;
+use super::entry::Entry;
+use crate::{Container, Health, Phase, PlainError, State, now_ns};
+
+impl Plain {
+    /// Starts it; false when it runs already.
+    ///
+    /// # Errors
+    /// Why its program does not run. That counts as an end: who waits for one or is attached hears of it.
+    pub async fn start(self: &Arc<Self>, container: &Container) -> Result<bool, PlainError> {
+        let entry = self.entry(container)?;
+        let mut turn = entry.turn().await?;
+        turn.comes_back = false;
+        match entry.now().state.phase {
+            Phase::Created | Phase::Exited => {}
+            Phase::Running | Phase::Restarting => return Ok(false),
+            Phase::Paused => return Err(PlainError::Conflict("cannot start a paused container, try unpause instead".to_owned())),
+            Phase::Removing | Phase::Removed => {
+                return Err(PlainError::Conflict("container is marked for removal and cannot be started".to_owned()));
+            }
+        }
+        entry.change(|now| now.state = State { is_stopped: false, restarts: 0, delay: Default::default(), ..now.state.clone() });
+        let outcome = self.launch(&entry).await;
+        if outcome.is_err() && entry.now().wish.auto_remove {
+            self.take_away(&entry, true).await?;
+        }
+        outcome.map(|()| true)
+    }
+
+    /// Starts it in somebody's turn.
+    pub(super) async fn launch(self: &Arc<Self>, entry: &Arc<Entry>) -> Result<(), PlainError> {
+        let outcome = self.run(entry).await;
+        match &outcome {
+            Ok(()) => {
+                let now = entry.now();
+                self.tell_endpoints(&now, "connect");
+                self.tell(&now, "start", &[]);
+                tokio::spawn(Arc::clone(self).attend(Arc::clone(entry)));
+            }
+            Err(error) => self.not_started(entry, error).await,
+        }
+        self.note(entry).await;
+        outcome
+    }
+
+    async fn run(&self, entry: &Entry) -> Result<(), PlainError> {
+        let beside = self.beside(&entry.now()).await?;
+        let now = self.take_addresses(entry).await?;
+        now.wish.spec.container.mounts.iter().try_for_each(|mount| self.check_volume(mount))?;
+        self.runtime().renew(&now.config(beside)).await?;
+        // Clients ask for the log since this moment, so it is before the first line.
+        let started_ns = now_ns();
+        let mut callers = entry.take_callers();
+        match callers.next() {
+            Some(first) => drop(first.send(self.runtime().start_attached(now.task, now.wish.input_once).await?)),
+            None => self.runtime().start(now.task, &[]).await?,
+        }
+        for caller in callers {
+            // It may have ended already.
+            drop(self.runtime().attach(now.task).await.map(|execution| caller.send(execution)));
+        }
+        let (record, observed) = (self.runtime().record(now.task)?, self.runtime().observe(now.task).await?);
+        entry.change(|now| now.state.begin(&record, &observed, started_ns));
+        Ok(())
+    }
+
+    /// The container whose network it shares.
+    async fn beside(&self, container: &Container) -> Result<Option<TaskId>, PlainError> {
+        let Some(reference) = container.wish.spec.sidecar_of() else { return Ok(None) };
+        let other = self.find(reference).await?;
+        match other.state.phase.has_process() {
+            true => Ok(Some(other.task)),
+            false => Err(PlainError::Conflict(format!("cannot join network of a non running container: {}", other.id))),
+        }
+    }
+
+    async fn not_started(&self, entry: &Entry, error: &PlainError) {
+        drop(entry.take_callers());
+        let now = entry.now();
+        // A first process that could not become the program ends by itself. What was prepared in vain gives its network back.
+        self.runtime().ended(now.task).await;
+        drop(self.runtime().renew(&now.at_rest()).await);
+        entry.change(|Container { state, .. }| {
+            (state.code, state.error, state.ends) = (start_code(&error.to_string()), error.to_string(), state.ends + 1);
+            state.addresses.clear();
+        });
+        self.retell_data_path().await;
+    }
+}
+
+/// The code of a container whose start failed, as a shell would give it.
+#[must_use]
+pub fn start_code(error: &str) -> i32 {
+    let codes =
+        [("executable file not found", 127), ("no such file or directory", 127), ("permission denied", 126), ("is a directory", 126)];
+    codes.into_iter().find(|(words, _)| error.contains(words)).map_or(128, |(_, code)| code)
+}
+
+impl State {
+    /// It has a new process.
+    pub(super) fn begin(&mut self, record: &Record, observed: &Observed, started_ns: u64) {
+        (self.phase, self.pid, self.started_ns) = (Phase::Running, observed.container.pid.unwrap_or_default(), started_ns);
+        (self.error, self.is_out_of_memory) = (String::new(), false);
+        self.health = record.checks.health.as_ref().map(|_| Health::default());
+        self.ports.clone_from(&record.ports);
+    }
+}
+
+impl Container {
+    /// What the runtime is to start.
+    fn config(&self, beside: Option<TaskId>) -> ContainerConfig {
+        let is_cut_off = self.wish.spec.network == NetworkMode::Default && self.state.addresses.is_empty();
+        let network = if is_cut_off { NetworkMode::None } else { self.wish.spec.network.clone() };
+        let spec = Arc::new(TaskSpec { network, ..self.wish.spec.clone() });
+        ContainerConfig { spec, ports: self.wish.ports.clone(), addresses: self.state.addresses.clone(), beside, ..self.at_rest() }
+    }
+
+    /// What the runtime has of it while it does not run: it takes nothing of the host's network or devices.
+    pub(super) fn at_rest(&self) -> ContainerConfig {
+        let mut spec = TaskSpec { network: NetworkMode::None, ..self.wish.spec.clone() };
+        spec.container.isolation = Default::default();
+        ContainerConfig {
+            task: self.task,
+            service: ServiceId::from_bits(0),
+            name: self.wish.name.clone(),
+            spec: Arc::new(spec),
+            ports: Vec::new(),
+            addresses: Vec::new(),
+            generic: Default::default(),
+            beside: None,
+            standalone: Some(self.wish.standalone.clone()),
+        }
+    }
+}

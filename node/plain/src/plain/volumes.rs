@@ -1,0 +1,131 @@
+//! The volumes of a host: those that were made here, and those that services have left here. Their data is the runtime's.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use cluster_runtime::Runtime as _;
+use cluster_types::{Mount, MountKind};
+
+use super::Plain;
+use super::entry::Entry;
+use crate::container::is_name;
+use crate::{Container, PlainError, Volume, now_ns};
+
+impl Plain {
+    /// All of them, by name.
+    #[must_use]
+    pub fn volumes(&self) -> Vec<Volume> {
+        let folders = std::fs::read_dir(self.runtime().volumes_dir()).into_iter().flatten().flatten();
+        let mut names: Vec<String> = folders.filter_map(|folder| folder.file_name().into_string().ok()).collect();
+        names.extend(self.book().volumes.keys().cloned());
+        names.sort();
+        names.dedup();
+        names.iter().filter_map(|name| self.volume(name).ok()).collect()
+    }
+
+    /// The one with a name.
+    ///
+    /// # Errors
+    /// When there is none.
+    pub fn volume(&self, name: &str) -> Result<Volume, PlainError> {
+        let of_service = || {
+            let made = std::fs::metadata(self.volume_path(name)).ok().filter(|_| is_name(name))?.created().unwrap_or(UNIX_EPOCH);
+            let created_ns = u64::try_from(made.duration_since(UNIX_EPOCH).ok()?.as_nanos()).ok()?;
+            Some(Volume { name: name.to_owned(), created_ns, is_clusters: true, ..Volume::default() })
+        };
+        let own = self.book().volumes.get(name).cloned();
+        own.or_else(of_service).ok_or_else(|| PlainError::Missing(format!("get {name}: no such volume")))
+    }
+
+    /// Where its data is, from its first use on.
+    #[must_use]
+    pub fn volume_path(&self, name: &str) -> PathBuf {
+        self.runtime().volumes_dir().join(name).join("data")
+    }
+
+    /// Makes one; one of that name that is there stays as it is.
+    ///
+    /// # Errors
+    /// When its name is none, or the disk fails.
+    pub async fn create_volume(&self, volume: Volume) -> Result<Volume, PlainError> {
+        let _one = self.storing.lock().await;
+        self.add_volume(volume).await
+    }
+
+    async fn add_volume(&self, volume: Volume) -> Result<Volume, PlainError> {
+        let name = &volume.name.clone();
+        if !is_name(name) {
+            let rule = "only \"[a-zA-Z0-9][a-zA-Z0-9_.-]\" are allowed. If you intended to pass a host directory, use absolute path";
+            return Err(PlainError::Invalid(format!(
+                "create {name}: {name:?} includes invalid characters for a local volume name, {rule}"
+            )));
+        }
+        if let Some(option) = volume.options.keys().find(|option| !["type", "device", "o"].contains(&option.as_str())) {
+            return Err(PlainError::Invalid(format!("create {name}: invalid option: {option:?}")));
+        }
+        if let Ok(there) = self.volume(name) {
+            return Ok(there);
+        }
+        let volume = Volume { created_ns: now_ns(), ..volume };
+        self.volumes.save(name, &volume, true).await?;
+        self.book().volumes.insert(name.clone(), volume.clone());
+        self.tell_volume("create", name);
+        Ok(volume)
+    }
+
+    /// Deletes one that no container has, with its data.
+    ///
+    /// # Errors
+    /// When one has it, or it is a service's.
+    pub async fn remove_volume(&self, name: &str) -> Result<(), PlainError> {
+        let _one = self.storing.lock().await;
+        let refused = |why: String| PlainError::Conflict(format!("remove {name}: {why}"));
+        if self.volume(name)?.is_clusters {
+            return Err(refused(format!("a service has made it, so the managers remove it: cluster volume rm {name}")));
+        }
+        let users: Vec<String> = self.book().all().filter(|container| container.uses(name)).map(|container| container.id.clone()).collect();
+        if !users.is_empty() {
+            return Err(refused(format!("volume is in use - [{}]", users.join(", "))));
+        }
+        self.runtime().remove_volume(name).await.map_err(|error| refused(error.to_string()))?;
+        self.volumes.forget(name)?;
+        self.book().volumes.remove(name);
+        self.tell_volume("destroy", name);
+        Ok(())
+    }
+
+    /// Gives a new container its volumes, and enters it in the book: from then on nobody removes them.
+    pub(super) async fn take_volumes(&self, entry: &Arc<Entry>) -> Result<Arc<Container>, PlainError> {
+        let _one = self.storing.lock().await;
+        let mut mounts = entry.now().wish.spec.container.mounts.clone();
+        for mount in &mut mounts {
+            let MountKind::Volume(wanted) = &mut mount.kind else { continue };
+            let volume =
+                Volume { name: wanted.name.clone(), labels: wanted.labels.clone(), options: wanted.options.clone(), ..Volume::default() };
+            let volume = self.add_volume(if wanted.name.is_empty() { volume.anonymous() } else { volume }).await?;
+            entry.change(|now| now.wish.anonymous.extend(wanted.name.is_empty().then(|| volume.name.clone())));
+            (wanted.name, wanted.options) = (volume.name, volume.options);
+        }
+        let now = entry.change(|now| now.wish.spec.container.mounts = mounts);
+        self.book().containers.insert(now.id.clone(), Arc::clone(entry));
+        Ok(now)
+    }
+
+    /// The managers know nothing of plain containers, and may have removed or moved a service's volume that one has. An empty one in its place would hide that.
+    pub(super) fn check_volume(&self, mount: &Mount) -> Result<(), PlainError> {
+        let MountKind::Volume(volume) = &mount.kind else { return Ok(()) };
+        let gone = |_| {
+            PlainError::Conflict(format!(
+                "its volume {0} is no longer on this host; for an empty one: docker volume create {0}",
+                volume.name
+            ))
+        };
+        self.volume(&volume.name).map(drop).map_err(gone)
+    }
+
+    fn tell_volume(&self, action: &str, name: &str) {
+        self.journal.tell("volume", action, name, BTreeMap::from([("driver".to_owned(), "local".to_owned())]));
+    }
+}

@@ -1,0 +1,85 @@
+//! Things of one kind on disk, a file of JSON for each.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::PlainError;
+
+/// See the module.
+pub(crate) struct Shelf(PathBuf);
+
+impl Shelf {
+    /// Only root may look: the variables of containers have passwords.
+    pub(crate) fn open(folder: PathBuf) -> Result<Self, PlainError> {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder).map_err(|error| failed(&folder, &error))?;
+        Ok(Self(folder))
+    }
+
+    /// All that can be read. The rest stays where it is: another version may know it.
+    pub(crate) fn load<T: DeserializeOwned>(&self) -> Result<Vec<T>, PlainError> {
+        let files = fs::read_dir(&self.0).map_err(|error| failed(&self.0, &error))?.flatten().map(|entry| entry.path());
+        let read = |file: PathBuf| {
+            let thing = fs::read(&file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+            thing.inspect_err(|error| tracing::warn!(%error, file = %file.display(), "it cannot be read, and is left out")).ok()
+        };
+        Ok(files.filter(|file| file.extension().is_some_and(|end| end == "json")).filter_map(read).collect())
+    }
+
+    pub(crate) fn has(&self, key: &str) -> bool {
+        self.file(key).exists()
+    }
+
+    /// Replaces one in one step. What is to last also outlives a loss of power.
+    pub(crate) async fn save(&self, key: &str, thing: &impl Serialize, is_lasting: bool) -> Result<(), PlainError> {
+        let (file, bytes) = (self.file(key), serde_json::to_vec(thing));
+        let saved = tokio::task::spawn_blocking(move || replace(&file, &bytes?, is_lasting)).await;
+        saved.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(|error| failed(&self.file(key), &error))
+    }
+
+    pub(crate) fn forget(&self, key: &str) -> Result<(), PlainError> {
+        match fs::remove_file(self.file(key)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed(&self.file(key), &error)),
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    fn file(&self, key: &str) -> PathBuf {
+        self.0.join(format!("{key}.json"))
+    }
+}
+
+fn replace(file: &Path, bytes: &[u8], is_lasting: bool) -> io::Result<()> {
+    let next = file.with_extension("next");
+    let write = || {
+        let mut written = File::create(&next)?;
+        written.write_all(bytes)?;
+        if is_lasting { written.sync_data() } else { Ok(()) }
+    };
+    write().and_then(|()| fs::rename(&next, file)).inspect_err(|_| drop(fs::remove_file(&next)))?;
+    file.parent().filter(|_| is_lasting).map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+}
+
+fn failed(path: &Path, error: &io::Error) -> PlainError {
+    PlainError::Failed(format!("{}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn what_cannot_be_read_is_left_out_and_stays() {
+        let dir = tempfile::tempdir().unwrap();
+        let shelf = Shelf::open(dir.path().join("things")).unwrap();
+        shelf.save("a.b", &7, true).await.unwrap();
+        shelf.save("later", &"a word", false).await.unwrap();
+        assert_eq!((shelf.load::<u8>().unwrap(), shelf.has("later")), (vec![7], true));
+        shelf.forget("a.b").and_then(|()| shelf.forget("a.b")).unwrap();
+        assert!(shelf.load::<u8>().unwrap().is_empty());
+    }
+}

@@ -1,0 +1,58 @@
+//! What the data path is told of this host's own networks: their subnets, and each container that has an address as a service of one task. Pure.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cluster_types::{
+    Delivered as _, EndpointAffinity, EndpointMode, EndpointView, NetworkId, NetworkView, ServiceId, ServiceNetworkView, ServiceView,
+    ViewItem, ViewItems,
+};
+
+use crate::{BRIDGE, Container, Endpoint, Network};
+
+/// Further names of containers that others have given them, by network and container.
+type Links<'a> = BTreeMap<(NetworkId, &'a str), Vec<String>>;
+
+/// See the module.
+pub(crate) fn items<'a>(networks: impl Iterator<Item = &'a Network>, containers: &[Arc<Container>]) -> ViewItems {
+    let networks = networks.filter_map(|network| {
+        let (id, name, internal) = (network.key, network.name.clone(), network.is_internal);
+        Some(ViewItem::Network(NetworkView { id, name, subnet: network.subnet?, internal }))
+    });
+    let links = links(containers);
+    let names = containers.iter().filter_map(|container| service(container, &links));
+    networks.chain(names).map(|item| (item.key(), Arc::new(item))).collect()
+}
+
+fn links(containers: &[Arc<Container>]) -> Links<'_> {
+    let mut links = Links::new();
+    for endpoint in containers.iter().flat_map(|container| &container.wish.endpoints) {
+        for link in &endpoint.links {
+            let (name, alias) = link.split_once(':').unwrap_or((link, link));
+            let alias = alias.rsplit('/').next().unwrap_or(alias).to_owned();
+            let known = links.entry((endpoint.network, name.trim_start_matches('/'))).or_default();
+            known.extend(Some(alias).filter(|alias| !known.contains(alias)));
+        }
+    }
+    links
+}
+
+fn service(container: &Container, links: &Links<'_>) -> Option<ViewItem> {
+    let name = &container.wish.name;
+    let part = |endpoint: &Endpoint| {
+        let linked = [name, &container.id].into_iter().filter_map(|name| links.get(&(endpoint.network, name.as_str()))).flatten();
+        let mut aliases: Vec<String> = linked.chain(&endpoint.aliases).cloned().collect();
+        if endpoint.name == BRIDGE && aliases.is_empty() {
+            return None;
+        }
+        aliases.extend(container.wish.spec.container.hostname.clone().into_iter().chain([container.short_id().to_owned()]));
+        aliases.sort();
+        aliases.dedup();
+        let endpoints = vec![EndpointView { address: container.address(endpoint.network)?, hostname: name.clone(), replica: None }];
+        Some(ServiceNetworkView { network: endpoint.network, vip: None, aliases, endpoints })
+    };
+    let networks: Vec<_> = container.wish.endpoints.iter().filter_map(part).collect();
+    let (id, mode, affinity) = (ServiceId::from_bits(container.task.bits()), EndpointMode::Dnsrr, EndpointAffinity::None);
+    (!networks.is_empty())
+        .then(|| ViewItem::Service(ServiceView { id, name: name.clone(), mode, affinity, networks, ports: Vec::new(), routes: None }))
+}

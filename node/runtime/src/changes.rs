@@ -1,0 +1,58 @@
+//! What a container has changed of its image's files: read from the folder that takes what it writes.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
+
+use crate::overlay;
+use crate::record::Record;
+
+/// Where every container has a mount.
+const MOUNTED: [&str; 6] = ["/dev", "/proc", "/sys", "/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
+
+/// What became of a path, in the order of docker's numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Change {
+    /// It is another, or something in it is.
+    Changed,
+    /// The image does not have it.
+    Added,
+    /// Only the image has it.
+    Deleted,
+}
+
+/// All changes. What was only made to mount something on is none.
+///
+/// # Errors
+/// When the disk fails.
+pub fn changes(record: &Record, written: &Path) -> io::Result<BTreeMap<PathBuf, Change>> {
+    let image = overlay::readable(&record.layers)?;
+    let (mut found, mut folders) = (BTreeMap::new(), vec![PathBuf::from("/")]);
+    while let Some(folder) = folders.pop() {
+        // What cannot be read went meanwhile.
+        for entry in fs::read_dir(written.join(folder.strip_prefix("/").unwrap_or(&folder))).into_iter().flatten().flatten() {
+            let (path, Ok(what)) = (folder.join(entry.file_name()), entry.metadata()) else { continue };
+            if MOUNTED.iter().any(|mounted| path == Path::new(mounted)) {
+                continue;
+            }
+            folders.extend(what.is_dir().then(|| path.clone()));
+            let is_deleted = what.file_type().is_char_device() && what.rdev() == 0;
+            let change = if has(&image, &path) { Change::Changed } else { Change::Added };
+            found.insert(path, if is_deleted { Change::Deleted } else { change });
+        }
+    }
+    if found.keys().filter(|path| path.starts_with("/etc")).count() == 1 {
+        found.remove(Path::new("/etc"));
+    }
+    Ok(found)
+}
+
+fn has(root: &OwnedFd, path: &Path) -> bool {
+    let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    openat2(root, path, flags, Mode::empty(), ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS).is_ok()
+}

@@ -1,0 +1,50 @@
+//! Stands in the files of a container that does not run: its root, with its volumes and the host's paths where it would have them. Called by who copies.
+
+use std::io;
+use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd};
+use std::path::{Path, PathBuf};
+
+use cluster_types::{Mount, MountKind};
+use rustix::fs::OFlags;
+use rustix::mount::{MountFlags, mount_bind_recursive, mount_remount};
+
+use super::values::Contents;
+use super::{root, volumes};
+use crate::record::{self, Folder, Record};
+use crate::spec;
+
+/// Makes them the root of the calling process. All of it is gone with that.
+pub(super) fn enter(folder: &Folder) -> io::Result<()> {
+    let record: Record = record::load(&folder.container())?.ok_or_else(|| io::Error::other("the container is gone"))?;
+    let root = root::mount(folder, &record)?;
+    volumes::stage(folder, &record, root.as_fd(), &Contents::of(&[], &[], Vec::new())?).map_err(io::Error::other)?;
+    let mut volumes = (0..).map(|place: usize| folder.volumes().join(place.to_string()));
+    for mount in spec::wanted_mounts(&record) {
+        let source = match &mount.kind {
+            MountKind::Bind { source } => Some(PathBuf::from(source)),
+            MountKind::Volume(_) => volumes.next(),
+            MountKind::Tmpfs { .. } => None,
+        };
+        source.map_or(Ok(()), |source| bind(root.as_fd(), &source, &mount))?;
+    }
+    if record.config.spec.container.read_only {
+        mount_remount(folder.root(), MountFlags::BIND | MountFlags::RDONLY, "")?;
+    }
+    rustix::process::fchdir(&root)?;
+    Ok(rustix::process::chroot(".")?)
+}
+
+/// A single file is seen only where the container has run with it.
+fn bind(root: BorrowedFd<'_>, source: &Path, mount: &Mount) -> io::Result<()> {
+    if source.is_dir() {
+        root::ensure_dir(root, &mount.target)?;
+    }
+    let open = || root::open_in(root, &mount.target, OFlags::PATH | OFlags::CLOEXEC);
+    let (Ok(target), true) = (open(), source.is_dir() || source.is_file()) else { return Ok(()) };
+    mount_bind_recursive(source, format!("/proc/self/fd/{}", target.as_raw_fd()))?;
+    if mount.read_only {
+        let mounted = open()?;
+        mount_remount(format!("/proc/self/fd/{}", mounted.as_raw_fd()), MountFlags::BIND | MountFlags::RDONLY, "")?;
+    }
+    Ok(())
+}
