@@ -73,7 +73,7 @@ fn run(arguments: Arguments) -> Result<Exit, Failure> {
         Command::Daemon(daemon) => daemon.run()?,
         Command::Completions(completions) => completions.run()?,
         Command::Bench(bench) => bench.run(&target(said)?)?,
-        Command::Context(context) => context.run(&said)?,
+        Command::Context(context) => context.run(&said, identity.as_deref())?,
         Command::Config(config) if config.prints() => config.print()?,
         Command::Dial => runtime()?.block_on(commands::dial::run(said))?,
         Command::Setup => runtime()?.block_on(setup::there::run())?,

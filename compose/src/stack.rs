@@ -6,6 +6,7 @@ mod bind;
 mod build;
 mod container;
 mod deploy;
+mod docker;
 mod health;
 mod isolation;
 mod logging;

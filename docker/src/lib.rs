@@ -12,4 +12,4 @@ mod wire;
 
 pub use endpoints::Access;
 pub use engine::Engine;
-pub use wire::{serve, serve_connection};
+pub use wire::{Room, Seat, refusal, serve, serve_connection};

@@ -6,7 +6,9 @@ mod call;
 mod fault;
 mod filters;
 pub(crate) mod frame;
+mod head;
 pub(crate) mod reply;
+mod room;
 mod server;
 mod version;
 
@@ -14,5 +16,6 @@ pub(crate) use call::{Call, nanoseconds};
 pub(crate) use fault::Fault;
 pub(crate) use filters::Filters;
 pub(crate) use reply::Answer;
-pub use server::{serve, serve_connection};
+pub use room::{Room, Seat};
+pub use server::{refusal, serve, serve_connection};
 pub(crate) use version::Version;

@@ -1,9 +1,12 @@
 //! `cluster context`: which cluster the commands mean, for people who manage clusters from elsewhere.
 
 mod create;
+mod docker;
 mod inspect;
 mod ls;
 mod rm;
+
+use std::path::Path;
 
 use clap::{Args, Subcommand};
 use cluster_client::Failure;
@@ -29,6 +32,9 @@ pub(crate) enum Context {
     /// Remove contexts
     #[command(visible_alias = "remove")]
     Rm(rm::Rm),
+    /// Contexts for the docker command, and the certificates with which it comes from other machines
+    #[command(subcommand)]
+    Docker(docker::Docker),
 }
 
 /// Which one.
@@ -39,8 +45,8 @@ pub(crate) struct Name {
 }
 
 impl Context {
-    /// Runs the command. `said` is where all others go now.
-    pub(crate) fn run(self, said: &Said) -> Result<(), Failure> {
+    /// Runs the command. `said` is where all others go now, `identity` the data directory of this host's daemon.
+    pub(crate) fn run(self, said: &Said, identity: Option<&Path>) -> Result<(), Failure> {
         match self {
             Self::Create(create) => create.run(),
             Self::Ls(ls) => ls.run(used(said)?.as_deref()),
@@ -54,6 +60,7 @@ impl Context {
             Self::Show => used(said)?.map_or(Ok(()), |name| print::data(&format!("{name}\n"))),
             Self::Inspect(inspect) => inspect.run(used(said)?.as_deref()),
             Self::Rm(rm) => rm.run(),
+            Self::Docker(docker) => docker.run(said, identity),
         }
     }
 }

@@ -32,6 +32,9 @@ pub(crate) struct Daemon {
     /// Address and port for monitors: /metrics (Prometheus) and /healthz, for whoever reaches it; off when absent
     #[arg(long, value_name = "ADDRESS:PORT", env = "CLUSTER_METRICS_ADDR")]
     metrics_addr: Option<SocketAddr>,
+    /// Address and port for docker's clients, over TLS and for those with a certificate of `cluster context docker`; off when absent
+    #[arg(long, value_name = "ADDRESS:PORT", env = "CLUSTER_DOCKER_ADDR")]
+    docker_addr: Option<SocketAddr>,
     /// How the log looks
     #[arg(long, value_enum, env = "CLUSTER_LOG_FORMAT")]
     log_format: Option<Format>,
@@ -89,6 +92,7 @@ impl Daemon {
             advertise_addr: self.advertise_addr,
             runtime: self.runtime.map(runtime),
             metrics_addr: self.metrics_addr,
+            docker_addr: self.docker_addr,
             log_format: self.log_format.map(format),
             insecure_registries: Some(self.insecure_registry).filter(|registries| !registries.is_empty()),
             generic_resources: Some(self.generic_resource).filter(|resources| !resources.is_empty()),

@@ -3,6 +3,7 @@
 mod certificate;
 mod context;
 mod disk;
+mod docker_client;
 mod image;
 mod load;
 mod login;

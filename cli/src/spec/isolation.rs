@@ -2,6 +2,7 @@
 
 use clap::Args;
 use cluster_client::Failure;
+use cluster_runtime::DOCKER_ACCESS_LABEL;
 use cluster_types::isolation::is_access;
 use cluster_types::{ContainerSpec, DeviceMount, SecurityOption, Shared};
 
@@ -31,11 +32,15 @@ pub(crate) struct Opening {
     /// Docker's security options: seccomp=unconfined (or builtin), systempaths=unconfined, no-new-privileges
     #[arg(long, value_name = "OPTION", value_parser = security)]
     security_opt: Vec<SecurityOption>,
+    /// What it may do where it mounts /var/run/docker.sock: none, read (when absent), or full: as much as root on every host
+    #[arg(long, value_name = "ACCESS", value_parser = ["none", "read", "full"], hide_possible_values = true)]
+    docker_access: Option<String>,
 }
 
 impl Opening {
     /// Sets what was given.
     pub(crate) fn apply(&self, container: &mut ContainerSpec) {
+        container.labels.extend(self.docker_access.clone().map(|access| (DOCKER_ACCESS_LABEL.to_owned(), access)));
         let isolation = &mut container.isolation;
         set(&mut isolation.privileged, self.privileged);
         for (shared, given) in [(Shared::Pid, self.pid), (Shared::Ipc, self.ipc), (Shared::Uts, self.uts), (Shared::Cgroup, self.cgroupns)]

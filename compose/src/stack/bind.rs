@@ -2,8 +2,8 @@
 
 use cluster_types::{Mount, MountKind, STACK_LABEL, VolumeMount};
 
-use super::Maker;
 use super::luggage::Taken;
+use super::{Maker, docker};
 use crate::model::{self, Service};
 
 impl Maker<'_> {
@@ -12,9 +12,7 @@ impl Maker<'_> {
         for (place, mount) in service.volumes.iter().enumerate() {
             let path = format!("{path}.volumes[{place}]");
             match mount.kind.as_str() {
-                "bind" if mount.source.ends_with("/docker.sock") => {
-                    self.problem(&path, "there is no docker.sock on the hosts yet", "leave the service out that needs it");
-                }
+                "bind" if docker::is_socket(mount) => taken.mounts.push(on_host(mount)),
                 "bind" if mount.is_relative => self.travel(&path, key, mount, &mut taken),
                 "bind" => {
                     self.note(&path, format!("{} must be on every host that runs the service", mount.source));
@@ -28,6 +26,7 @@ impl Maker<'_> {
                 other => self.problem(&path, format!("mounts of type {other} are not supported"), "use bind, tmpfs or volume"),
             }
         }
+        taken.mounts.extend(docker::api_socket(service));
         self.bounded(path, &taken);
         taken
     }

@@ -28,7 +28,7 @@ impl Maker<'_> {
             user: text(&service.user),
             groups: service.group_add.clone(),
             hostname: text(&service.hostname),
-            labels: service.labels.clone(),
+            labels: service.labels.clone().into_iter().chain(self.docker_access(path, service)).collect(),
             mounts,
             hosts: service.extra_hosts.iter().map(|host| format!("{}:{}", host.name, host.address)).collect(),
             dns: service.dns.clone(),

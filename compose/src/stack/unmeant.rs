@@ -44,7 +44,7 @@ fn without_meaning(service: &Service) -> Vec<(&'static str, &'static str)> {
 fn missing(service: &Service) -> Vec<(&'static str, &'static str)> {
     #[rustfmt::skip]
     let Service {
-        credential_spec, gpus, models, post_start, pre_stop, provider, runtime, use_api_socket, volumes_from,
+        credential_spec, gpus, models, post_start, pre_stop, provider, runtime, volumes_from,
         // Honoured, or said above.
         profiles: _, annotations: _, attach: _, build: _, develop: _, blkio_config: _, cap_add: _, cap_drop: _, cgroup_parent: _,
         cpu_count: _, cpu_percent: _, cpu_period: _, cpu_quota: _, cpu_rt_period: _, cpu_rt_runtime: _, cpus: _, cpuset: _, cpu_shares: _,
@@ -54,7 +54,7 @@ fn missing(service: &Service) -> Vec<(&'static str, &'static str)> {
         networks: _, network_mode: _, oom_kill_disable: _, oom_score_adj: _, pids_limit: _, platform: _, ports: _, pull_policy: _, read_only: _, restart: _,
         scale: _, secrets: _, security_opt: _, shm_size: _, stdin_open: _, stop_grace_period: _, stop_signal: _, storage_opt: _, sysctls: _,
         tmpfs: _, tty: _, cgroup: _, domainname: _, device_cgroup_rules: _, devices: _, ipc: _, pid: _, privileged: _, uts: _, ulimits: _,
-        user: _, userns_mode: _, volumes: _, working_dir: _, command: _, entrypoint: _, extensions: _,
+        use_api_socket: _, user: _, userns_mode: _, volumes: _, working_dir: _, command: _, entrypoint: _, extensions: _,
     } = service;
     let gpus =
         !gpus.is_empty() || service.deploy.iter().any(|deploy| deploy.resources.reservations.iter().any(|asked| !asked.devices.is_empty()));
@@ -65,7 +65,6 @@ fn missing(service: &Service) -> Vec<(&'static str, &'static str)> {
         ("post_start", !post_start.is_empty() || !pre_stop.is_empty(), "commands at the start and end of containers are"),
         ("provider", provider.is_some(), "other providers than containers are"),
         ("runtime", !runtime.is_empty(), "another runtime is"),
-        ("use_api_socket", *use_api_socket, "docker's socket is"),
         ("volumes_from", !volumes_from.is_empty(), "volumes of other containers are"),
     ];
     all.into_iter().filter(|(_, is_set, _)| *is_set).map(|(key, _, what)| (key, what)).collect()

@@ -40,6 +40,24 @@ fn access_to_hosts_has_its_fields() {
 }
 
 #[test]
+fn dockers_socket_is_for_reading_unless_the_file_says_more() {
+    let socket = "volumes: ['/var/run/docker.sock:/var/run/docker.sock:ro']";
+    for (keys, mounts, access, note) in [
+        (socket.to_owned(), 1, None, Some("for reading")),
+        (format!("{socket}\nx-docker-access: full"), 1, Some("full"), None),
+        (format!("{socket}\nuse_api_socket: true\nx-docker-access: none"), 1, Some("none"), Some("no logins")),
+        ("use_api_socket: true\nx-docker-access: full".to_owned(), 1, Some("full"), Some("no logins")),
+        ("x-docker-access: read".to_owned(), 0, Some("read"), Some("has no effect")),
+    ] {
+        let stack = made(&keys).unwrap();
+        let container = &stack.services[0].spec.task.container;
+        assert_eq!((container.mounts.len(), container.labels.get("cluster.docker-access").map(String::as_str)), (mounts, access), "{keys}");
+        assert!(stack.notes.len() == note.iter().len() && note.is_none_or(|note| stack.notes[0].what.contains(note)), "{:?}", stack.notes);
+    }
+    assert!(made("x-docker-access: true").unwrap_err().contains("none, read or full"));
+}
+
+#[test]
 fn a_port_of_one_address_is_open_there_alone() {
     let stack = made("ports: ['127.0.0.1:5432:5432', '0.0.0.0:80:80', '[::1]:81:81']").unwrap();
     let ports = &stack.services[0].spec.ports;

@@ -1,49 +1,79 @@
 //! Takes connections, and leads each request to its endpoint if the caller may ask it.
 
 use std::convert::Infallible;
-use std::io;
+use std::io::{self, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use http::{HeaderValue, Method, Request, StatusCode};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
+use serde_json::json;
 use tokio::io::unix::AsyncFd;
 use tokio::io::{AsyncRead, AsyncWrite, Interest};
 use tokio::net::{UnixListener, UnixStream};
-use tokio_util::io::InspectReader;
 use tokio_util::sync::CancellationToken;
 
+use super::head::Heads;
 use super::reply::{self, Answer, Reply};
+use super::room::{ALL, EACH, Room, Seat};
 use super::{Call, Fault, Version};
 use crate::endpoints::{self, Access};
 use crate::engine::Engine;
 
-/// Bytes of a request's head, and of what waits for a slow reader.
+/// Bytes that are read at once, and that wait for a slow reader.
 const BUFFER: usize = 128 << 10;
 /// Before it is tried again to take a connection: the process may be out of descriptors.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Answers everybody who comes to a socket, for ever.
 pub async fn serve(engine: Arc<Engine>, listener: UnixListener, access: Access) {
+    let room = Room::default();
     loop {
-        match listener.accept().await.and_then(|(stream, _)| Ok((watcher(&stream)?, stream))) {
-            Ok((watcher, stream)) => drop(tokio::spawn(serve_connection(Arc::clone(&engine), stream, access, hung_up(watcher)))),
-            Err(error) => {
-                tracing::warn!(%error, "a client of docker's API could not be taken");
-                tokio::time::sleep(PAUSE).await;
-            }
+        if let Err(error) = listener.accept().await.and_then(|(stream, _)| take(&engine, stream, access, &room)) {
+            tracing::warn!(%error, "a client of docker's API could not be taken");
+            tokio::time::sleep(PAUSE).await;
         }
     }
+}
+
+fn take(engine: &Arc<Engine>, stream: UnixStream, access: Access, room: &Room) -> io::Result<()> {
+    let Some(seat) = room.enter(access, || container(&stream).unwrap_or_default()) else {
+        let message = format!("too many connections: a container may have {EACH}, and all of a host {ALL}; close some");
+        // A new socket has room for it, and nobody is waited for.
+        drop(stream.into_std()?.write(&refusal(StatusCode::TOO_MANY_REQUESTS, &message)));
+        return Ok(());
+    };
+    let hung_up = hung_up(watcher(&stream)?);
+    tokio::spawn(serve_connection(Arc::clone(engine), stream, seat, hung_up));
+    Ok(())
+}
+
+/// Tells the container of a client from others. Those whose process has ended already count as one.
+fn container(stream: &UnixStream) -> Option<String> {
+    let process = stream.peer_cred().ok()?.pid()?;
+    Some(std::fs::read_link(format!("/proc/{process}/ns/mnt")).ok()?.display().to_string())
+}
+
+/// All that is said to a client who is not served.
+#[must_use]
+pub fn refusal(status: StatusCode, message: &str) -> Vec<u8> {
+    let body = reply::line(&json!({ "message": message }));
+    let head = format!("HTTP/1.1 {status}\r\nContent-Type: {}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n", reply::JSON, body.len());
+    [head.as_bytes(), &body].concat()
 }
 
 /// Clients close their sending side and read on, so the end of their bytes says nothing. Who listens for urgent data alone is woken only when
 /// both sides are closed.
 fn watcher(stream: &UnixStream) -> io::Result<AsyncFd<OwnedFd>> {
-    AsyncFd::with_interest(stream.as_fd().try_clone_to_owned()?, Interest::PRIORITY)
+    let socket = stream.as_fd().try_clone_to_owned()?;
+    // SAFETY: an `OwnedFd` stays open, and is the same file, for as long as the `AsyncFd` holds it.
+    #[expect(unsafe_code, reason = "tokio asks for this promise in general; an owned descriptor keeps it")]
+    unsafe { AsyncFd::register_with_interest(socket, Interest::PRIORITY) }.map_err(Into::into)
 }
 
 async fn hung_up(watcher: AsyncFd<OwnedFd>) {
@@ -51,16 +81,25 @@ async fn hung_up(watcher: AsyncFd<OwnedFd>) {
 }
 
 /// Answers one client. `hung_up` ends when it is gone.
-pub async fn serve_connection<S>(engine: Arc<Engine>, stream: S, access: Access, hung_up: impl Future<Output = ()>)
+pub async fn serve_connection<S>(engine: Arc<Engine>, stream: S, seat: Seat, hung_up: impl Future<Output = ()>)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let (gone, ended) = (CancellationToken::new(), CancellationToken::new());
-    let ends = ended.clone().drop_guard();
-    // The closure reads nothing: it holds the guard for as long as the connection lives.
-    let stream = InspectReader::new(stream, move |_| _ = &ends);
-    let service = hyper::service::service_fn(|request| respond(Arc::clone(&engine), request, access, gone.clone()));
+    converse(stream, hung_up, |request, gone| answer(Arc::clone(&engine), request, &seat, gone)).await;
+}
+
+/// The same with anything that answers. That is given what is cancelled when the client is gone.
+async fn converse<S, F>(stream: S, hung_up: impl Future<Output = ()>, answer: impl Fn(Request<Incoming>, CancellationToken) -> F)
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    F: Future<Output = Answer>,
+{
+    let (gone, ended, heads) = (CancellationToken::new(), CancellationToken::new(), Heads::default());
+    let _goes = gone.clone().drop_guard();
+    let stream = heads.bound(stream, ended.clone().drop_guard());
+    let service = hyper::service::service_fn(|request| answer(request, gone.clone()).map(respond));
     let connection = http1::Builder::new()
+        .timer(heads)
         .half_close(true)
         .title_case_headers(true)
         .max_buf_size(BUFFER)
@@ -75,11 +114,10 @@ where
         () = served => {}
         () = hung_up => {}
     }
-    gone.cancel();
 }
 
-async fn respond(engine: Arc<Engine>, request: Request<Incoming>, access: Access, gone: CancellationToken) -> Result<Reply, Infallible> {
-    let mut reply = answer(engine, request, access, gone).await.unwrap_or_else(|fault| reply::fault(&fault));
+fn respond(answer: Answer) -> Result<Reply, Infallible> {
+    let mut reply = answer.unwrap_or_else(|fault| reply::fault(&fault));
     let version = HeaderValue::try_from(Version::OWN.to_string());
     reply.headers_mut().extend(version.ok().map(|version| (http::HeaderName::from_static("api-version"), version)));
     reply.headers_mut().insert("ostype", HeaderValue::from_static("linux"));
@@ -87,18 +125,21 @@ async fn respond(engine: Arc<Engine>, request: Request<Incoming>, access: Access
     Ok(reply)
 }
 
-async fn answer(engine: Arc<Engine>, request: Request<Incoming>, access: Access, gone: CancellationToken) -> Answer {
+async fn answer(engine: Arc<Engine>, request: Request<Incoming>, seat: &Seat, gone: CancellationToken) -> Answer {
     let (method, path) = (request.method().clone(), percent_decode_str(request.uri().path()).decode_utf8_lossy().into_owned());
     let (version, path) = Version::split(&path)?;
     let (endpoint, object) = endpoints::find(method.as_str(), path).ok_or_else(|| Fault::missing("page not found"))?;
-    if access < endpoint.needs {
-        let message = format!("this socket is for reading, and {method} {path} is more: give the service `--docker-access full`");
+    if seat.access < endpoint.needs {
+        let message = format!("this caller may only read, and {method} {path} is more: it needs `--docker-access full`");
         return Err(Fault::new(StatusCode::FORBIDDEN, message));
     }
-    let answer = (endpoint.answer)(engine, Call::new(request.into_parts(), version, object, access, gone));
-    match method {
-        Method::GET | Method::HEAD => answer.await,
-        // A task of its own: a client that goes away leaves nothing half done.
-        _ => tokio::spawn(answer).await.map_err(Fault::failed)?,
+    let answer = (endpoint.answer)(engine, Call::new(request.into_parts(), version, object, seat.access, gone));
+    if endpoint.needs == Access::Read || method == Method::GET || method == Method::HEAD {
+        return seat.in_turn(answer).await;
     }
+    // A task of its own: a client that goes away leaves nothing half done.
+    tokio::spawn(answer).await.map_err(Fault::failed)?
 }
+
+#[cfg(test)]
+mod tests;

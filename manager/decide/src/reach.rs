@@ -8,6 +8,9 @@ use cluster_types::{
 
 use crate::template;
 
+/// The label of a container that says what it may do at docker's socket, if it mounts that.
+pub(crate) const DOCKER_ACCESS: &str = "cluster.docker-access";
+
 /// Docker's default capabilities: with these a process gets no further than its container.
 const HARMLESS: [&str; 14] = [
     "AUDIT_WRITE",
@@ -52,6 +55,7 @@ fn container_reaches(spec: &ContainerSpec) -> Vec<String> {
         cap_add,
         isolation,
         logging,
+        labels,
         image: _,
         command: _,
         args: _,
@@ -60,7 +64,6 @@ fn container_reaches(spec: &ContainerSpec) -> Vec<String> {
         user: _,
         groups: _,
         hostname: _,
-        labels: _,
         hosts: _,
         dns: _,
         init: _,
@@ -90,8 +93,11 @@ fn container_reaches(spec: &ContainerSpec) -> Vec<String> {
     let capabilities = cap_add.iter().map(plain).filter(|name| !HARMLESS.contains(&name.as_str()));
     // Its host sends the output, from an address that other hosts trust and to wherever the spec says.
     let receiver = logging.driver.sends().then(|| format!("the log driver {}, for which its host speaks", logging.driver.word()));
+    // Also without the mount: the label would lie in wait for an operator who adds that, and means `read`.
+    let docker = labels.get(DOCKER_ACCESS).filter(|access| !["none", "read"].contains(&access.as_str()));
     isolation_reaches(isolation)
         .into_iter()
+        .chain(docker.map(|_| "full access to docker's socket".to_owned()))
         .chain(binds)
         .chain(capabilities.map(|name| format!("the capability {name}")))
         .chain(receiver)
@@ -149,6 +155,7 @@ mod tests {
             MountKind::Volume(VolumeMount { name: "data".into(), options, ..VolumeMount::default() })
         };
         let adds = |name: &str| ContainerSpec { cap_add: vec![name.to_owned()], ..ContainerSpec::default() };
+        let docker = |access: &str| ContainerSpec { labels: [(DOCKER_ACCESS.into(), access.into())].into(), ..ContainerSpec::default() };
         let open = |change: fn(&mut Isolation)| {
             let mut spec = ContainerSpec::default();
             change(&mut spec.isolation);
@@ -165,6 +172,8 @@ mod tests {
             (service(ContainerSpec::default(), NetworkMode::Host), Some("the network of its host")),
             (service(adds("NET_BIND_SERVICE"), NetworkMode::Default), None),
             (service(adds("cap_sys_admin"), NetworkMode::Default), Some("the capability SYS_ADMIN")),
+            (service(docker("read"), NetworkMode::Default), None),
+            (service(docker("full"), NetworkMode::Default), Some("full access to docker's socket")),
             (service(adds("ALL"), NetworkMode::Default), Some("the capability ALL")),
             (service(open(|open| open.privileged = true), NetworkMode::Default), Some("all devices and privileges of its host")),
             (service(open(|open| open.shares = [Shared::Pid].into()), NetworkMode::None), Some("the processes of its host")),

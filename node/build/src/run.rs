@@ -69,6 +69,7 @@ impl Runner {
             network: None,
             shim: builder.shim.clone(),
             log: LogLimits::default(),
+            docker: None,
         };
         Ok(Self { runtime: EmbeddedRuntime::open(config).await?, stacks, limits })
     }

@@ -52,6 +52,8 @@ pub struct Settings {
     pub runtime: Option<RuntimeKind>,
     /// Address and port where monitors find `/metrics` and `/healthz`.
     pub metrics_addr: Option<SocketAddr>,
+    /// Address and port where docker's clients come over TLS.
+    pub docker_addr: Option<SocketAddr>,
     /// How the log looks.
     pub log_format: Option<LogFormat>,
     /// Registries, as `host[:port]`, that may be spoken to without TLS.
@@ -79,6 +81,8 @@ pub struct DaemonConfig {
     pub runtime: RuntimeKind,
     /// Where monitors ask; nowhere when absent.
     pub metrics: Option<SocketAddr>,
+    /// Where docker's clients come over TLS; nowhere when absent.
+    pub docker: Option<SocketAddr>,
     /// How the log looks.
     pub log_format: LogFormat,
     /// Registries that may be spoken to without TLS.
@@ -142,6 +146,7 @@ impl Settings {
             advertise_addr: self.advertise_addr.or(file.advertise_addr),
             runtime: self.runtime.or(file.runtime),
             metrics_addr: self.metrics_addr.or(file.metrics_addr),
+            docker_addr: self.docker_addr.or(file.docker_addr),
             log_format: self.log_format.or(file.log_format),
             insecure_registries: self.insecure_registries.or(file.insecure_registries),
             generic_resources: self.generic_resources.or(file.generic_resources),
@@ -184,6 +189,7 @@ impl Settings {
             advertise: self.advertise_addr,
             runtime: self.runtime.unwrap_or_default(),
             metrics: self.metrics_addr,
+            docker: self.docker_addr,
             log_format: self.log_format.unwrap_or_default(),
             insecure_registries: self.insecure_registries.unwrap_or_default(),
             generic,

@@ -67,6 +67,7 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
         network: Some(network.clone()),
         shim: ShimCommand::default(),
         log: LogLimits::default(),
+        docker: Some(crate::docker_access::sockets(config)),
     };
     let runtime = EmbeddedRuntime::open(settings).await.map_err(DaemonError::host("opening the runtime"))?;
     // Not before the runtime has found its containers: their images are in use.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use cluster_api::guard::{GuardLayer, Standing};
 use cluster_api::status::code;
 use cluster_api::{ApiError, Identity, Kind};
+use cluster_runtime::open_files;
 use cluster_types::UnlockKey;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::net::UnixListener;
@@ -76,6 +77,9 @@ impl Daemon {
 pub fn run(config: DaemonConfig) -> Result<(), DaemonError> {
     start_log(config.log_format);
     dump_nothing().map_err(DaemonError::host("keeping memory out of core dumps"))?;
+    if let Err(error) = open_files::raise() {
+        tracing::warn!(%error, "the limit of open files stays as it is");
+    }
     // Before anything that has children.
     let key = bequest::take();
     // Another file may have its name at the end.
@@ -113,6 +117,9 @@ fn succeed(program: &Path, key: Option<UnlockKey>) -> DaemonError {
     next.args(std::env::args_os().skip(1));
     if let Some(Err(error)) = key.map(|key| bequest::leave(&mut next, key)) {
         tracing::warn!(%error, "the next build must be unlocked by hand");
+    }
+    if let Err(error) = open_files::restore(std::process::id()) {
+        tracing::warn!(%error, "containers of the next build get the daemon's limit of open files");
     }
     DaemonError::host("becoming the next build")(next.exec())
 }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use cluster_api::DEFAULT_SOCKET;
 use cluster_client::{Client, Target};
-use cluster_docker::{Access, Engine};
+use cluster_docker::Engine;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::error::DaemonError;
 use crate::host::Host;
-use crate::socket;
+use crate::{docker_access, socket};
 
 /// Opens the socket. It is served until the result is dropped.
 pub(crate) async fn open(host: &Host) -> Result<AbortOnDropHandle<()>, DaemonError> {
@@ -19,11 +19,12 @@ pub(crate) async fn open(host: &Host) -> Result<AbortOnDropHandle<()>, DaemonErr
     let target = Target { host: cluster_client::Host::Socket(host.config.socket.clone()), proof: None, name: None };
     let client = Client::open(&target, |_| {}).await.map_err(|failure| DaemonError::Host { step, reason: failure.what })?;
     let engine = Arc::new(Engine::new(client));
-    Ok(AbortOnDropHandle::new(tokio::spawn(cluster_docker::serve(engine, listener, Access::Full))))
+    Ok(AbortOnDropHandle::new(tokio::spawn(docker_access::open(&host.config, engine, listener).await?)))
 }
 
-/// Several daemons may have their sockets in one folder.
-fn beside(socket: &Path) -> PathBuf {
+/// Where the socket is of the daemon that has this one. Several daemons may have theirs in one folder.
+#[must_use]
+pub fn beside(socket: &Path) -> PathBuf {
     if socket.file_name() == Path::new(DEFAULT_SOCKET).file_name() {
         socket.with_file_name("docker.sock")
     } else {

@@ -14,6 +14,7 @@ mod daemon;
 mod data_path;
 mod dial;
 mod docker;
+pub mod docker_access;
 pub mod error;
 mod gate;
 mod generic;

@@ -61,6 +61,9 @@ pub struct Record {
     /// What is in its anonymous volumes, by their targets.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub trees: BTreeMap<String, Tree>,
+    /// The folder with the socket that it gets for docker's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub docker_socket: Option<PathBuf>,
 }
 
 impl Record {

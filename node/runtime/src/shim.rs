@@ -33,6 +33,7 @@ mod probe;
 mod program;
 mod root;
 mod slim;
+mod socket_link;
 mod stdio;
 pub(crate) mod values;
 mod volumes;

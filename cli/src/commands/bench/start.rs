@@ -64,6 +64,7 @@ impl Start {
             network: None,
             shim: ShimCommand::default(),
             log: LogLimits::default(),
+            docker: None,
         };
         let runtime = Arc::new(EmbeddedRuntime::open(config).await.map_err(failed)?);
         let mut ids = IdStream::new(rand::random(), 0);

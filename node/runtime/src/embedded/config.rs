@@ -11,7 +11,7 @@ use cluster_network::HostNetwork;
 use crate::log::LogLimits;
 use crate::record::Tree;
 use crate::spec::ImageSettings;
-use crate::{ImageHold, RuntimeError};
+use crate::{DockerSockets, ImageHold, RuntimeError};
 
 /// How the runtime is set up.
 #[derive(Clone)]
@@ -30,6 +30,8 @@ pub struct EmbeddedConfig {
     pub shim: ShimCommand,
     /// How much log of a container is kept.
     pub log: LogLimits,
+    /// What containers get that mount docker's socket; without it they get nothing there.
+    pub docker: Option<DockerSockets>,
 }
 
 /// How to start the shim: a program that calls [`crate::shim::shim_main`] before anything else when it is given these arguments.

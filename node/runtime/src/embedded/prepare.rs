@@ -11,7 +11,7 @@ use super::config::LocalImage;
 use super::container::Container;
 use super::{Shared, failed, files};
 use crate::record::{self, Record, private_dir};
-use crate::{ContainerConfig, RuntimeError, grant};
+use crate::{ContainerConfig, RuntimeError, docker_socket, grant};
 
 /// Prepares a container; one that is prepared, runs or ended stays as it is.
 pub(super) async fn prepare(shared: &Arc<Shared>, config: &ContainerConfig) -> Result<(), RuntimeError> {
@@ -22,8 +22,9 @@ pub(super) async fn prepare(shared: &Arc<Shared>, config: &ContainerConfig) -> R
     let cdi_dirs = grant::CDI_DIRS.map(Path::new);
     let mut edits = grant::edits(&config.generic, &cdi_dirs).map_err(RuntimeError::Rejected)?;
     grant::host::add(&config.spec.container.isolation, &cdi_dirs, &mut edits).map_err(RuntimeError::Rejected)?;
+    let docker_socket = docker_socket::folder(shared.config.docker.as_ref(), &config.spec.container)?;
     let attachment = attach(shared, config).await?;
-    let record = Record { edits, ..record(shared, config, image, attachment) };
+    let record = Record { edits, docker_socket, ..record(shared, config, image, attachment) };
     if let Err(error) = write_folder(shared, &record) {
         super::remove::discard(shared, config.task).await?;
         return Err(failed("write the container's folder")(error));
@@ -59,6 +60,7 @@ pub(super) fn record(shared: &Shared, config: &ContainerConfig, image: LocalImag
         edits: grant::Edits::default(),
         volumes: shared.config.volumes_dir.clone(),
         trees: image.trees,
+        docker_socket: None,
     }
 }
 

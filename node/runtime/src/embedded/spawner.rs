@@ -105,7 +105,10 @@ impl Spawner {
             .stdout(Stdio::null())
             .current_dir("/")
             .spawn()?;
-        Ok(Process { socket: ours, child })
+        let process = Process { socket: ours, child };
+        // Before its first request: containers have their limit from it.
+        crate::open_files::restore(process.child.id())?;
+        Ok(process)
     }
 }
 

@@ -16,7 +16,7 @@ use super::init::{Init, StartFailure};
 use super::message::{self, Reply};
 use super::stdio::Theirs;
 use super::values::Contents;
-use super::{landing, loopback, root, values, volumes};
+use super::{landing, loopback, root, socket_link, values, volumes};
 use crate::cgroup;
 use crate::process_id::ProcessId;
 use crate::record::{self, Folder, Record, Started};
@@ -91,6 +91,7 @@ fn launch(folder: &Folder, record: &Record, values: Sent<'_>, given: Theirs, pid
     };
     hold_devices(record)
         .and_then(|()| network())
+        .and_then(|()| socket_link::mount(folder, record, started.init).map_err(failed("give it docker's socket")))
         .and_then(|()| container.start().map_err(|error| LaunchError::Failed(explain(&error))))
         .inspect_err(|_| {
             started.init.signal(libc::SIGKILL);
@@ -122,7 +123,7 @@ fn unpack(folder: &Folder, record: &Record, root: BorrowedFd<'_>, (sizes, file):
 
 /// A bind mount whose source is missing would be reported by libcontainer without its name.
 fn check_mount_sources(record: &Record) -> Result<(), LaunchError> {
-    for mount in &record.config.spec.container.mounts {
+    for mount in &spec::wanted_mounts(record) {
         match &mount.kind {
             MountKind::Bind { source } if !Path::new(source).exists() => {
                 return Err(LaunchError::Rejected(format!("invalid mount: the bind source path does not exist: {source}")));

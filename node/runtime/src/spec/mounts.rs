@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::{HostPaths, SpecError};
 use crate::cgroup::Layout;
+use crate::docker_socket;
 use crate::record::Record;
 
 /// Paths that show nothing.
@@ -114,7 +115,7 @@ fn cgroup_mounts(record: &Record) -> Vec<Value> {
 
 /// What the user asked for, and the volumes that the image wants beside; what lies within another comes after it.
 pub(crate) fn wanted(record: &Record) -> Vec<Mount> {
-    let mut all = record.config.spec.container.mounts.clone();
+    let mut all = docker_socket::mounts(&record.config.spec.container, record.docker_socket.as_deref());
     for target in &record.image.volumes {
         let place = components(target);
         // Some authors write what no mount can be, and docker takes it for nothing.

@@ -41,6 +41,7 @@ fn record(spec: TaskSpec, image: ImageSettings) -> Record {
         edits: Default::default(),
         volumes: PathBuf::from("/volumes"),
         trees: Default::default(),
+        docker_socket: None,
     }
 }
 

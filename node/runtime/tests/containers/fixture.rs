@@ -77,6 +77,7 @@ impl Host {
             network: None,
             shim: ShimCommand { program: env!("CARGO_BIN_EXE_cluster-shim").into(), args: Vec::new() },
             log: LogLimits::default(),
+            docker: None,
         };
         change(&mut config);
         let runtime = EmbeddedRuntime::open(config.clone()).await.unwrap();

@@ -1,0 +1,80 @@
+//! A context as docker has it: in its folder, or in the archive that `docker context import` takes.
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+use aws_lc_rs::digest::{SHA256, digest};
+use cluster_api::status::code;
+use cluster_client::{Exit, Failure};
+use cluster_daemon::docker_access::Papers;
+use serde_json::json;
+
+use crate::target::environment;
+
+/// See the module.
+pub(super) struct Context<'a> {
+    pub(super) name: &'a str,
+    /// As `DOCKER_HOST` would say it.
+    pub(super) host: String,
+    pub(super) papers: Option<Papers>,
+}
+
+/// The folder with the contexts of whoever calls.
+pub(super) fn own() -> Result<PathBuf, Failure> {
+    let folder = environment("DOCKER_CONFIG").or_else(|| environment("HOME").map(|home| format!("{home}/.docker")));
+    let missing = || Failure::usage("docker keeps its contexts below $DOCKER_CONFIG or $HOME, and neither is set");
+    folder.map(|folder| Path::new(&folder).join("contexts")).ok_or_else(missing)
+}
+
+/// A name that docker takes.
+pub(super) fn name(text: &str) -> Result<String, String> {
+    let letters =
+        text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "_.+-".contains(c));
+    let wrong = || "use 2 to 64 letters, digits, `_`, `.`, `+` and `-`, a letter or digit first; `default` is docker's own".to_owned();
+    (letters && (2..=64).contains(&text.len()) && text != "default").then(|| text.to_owned()).ok_or_else(wrong)
+}
+
+impl Context<'_> {
+    /// Writes it among the others. The file by which docker finds it comes last.
+    pub(super) fn keep(&self, contexts: &Path) -> Result<(), Failure> {
+        let id: String = digest(&SHA256, self.name.as_bytes()).as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        let (meta, tls) = (contexts.join("meta").join(&id).join("meta.json"), contexts.join("tls").join(&id).join("docker"));
+        if meta.exists() {
+            let failure = Failure::new(code::NAME_TAKEN, format!("docker has a context `{}` already", self.name)).exit(Exit::Conflict);
+            return Err(failure.fix(format!("remove it first: docker context rm {}", self.name)).note("Nothing was changed."));
+        }
+        let mut files = self.pems().map(|(name, text)| (tls.join(name), text.to_owned())).chain([(meta, self.meta())]);
+        files
+            .try_for_each(|(path, text)| write(&path, &text).map_err(|error| Failure::new("E0902", format!("{}: {error}", path.display()))))
+    }
+
+    pub(super) fn archive(&self) -> io::Result<Vec<u8>> {
+        let mut archive = tar::Builder::new(Vec::new());
+        let pems = self.pems().map(|(name, text)| (format!("tls/docker/{name}"), text.to_owned()));
+        for (path, text) in [("meta.json".to_owned(), self.meta())].into_iter().chain(pems) {
+            let mut header = tar::Header::new_ustar();
+            header.set_entry_type(tar::EntryType::Regular);
+            header.set_mode(0o600);
+            header.set_size(text.len() as u64);
+            archive.append_data(&mut header, path, text.as_bytes())?;
+        }
+        archive.into_inner()
+    }
+
+    fn meta(&self) -> String {
+        let endpoint = json!({ "Host": self.host, "SkipTLSVerify": false });
+        json!({ "Name": self.name, "Metadata": { "Description": "cluster" }, "Endpoints": { "docker": endpoint } }).to_string()
+    }
+
+    fn pems(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.papers.iter().flat_map(|papers| [("ca.pem", &*papers.authority), ("cert.pem", &papers.certificate), ("key.pem", &papers.key)])
+    }
+}
+
+/// For its owner alone.
+fn write(path: &Path, text: &str) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(path))?;
+    fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?.write_all(text.as_bytes())
+}

@@ -1,0 +1,50 @@
+//! Docker's socket in a service, and `x-docker-access`: what it may do there. That is a label of its containers, which their hosts read.
+
+use cluster_types::{Mount, MountKind};
+
+use super::Maker;
+use crate::model::{self, Service};
+
+const KEY: &str = "x-docker-access";
+const LABEL: &str = "cluster.docker-access";
+const SOCKET: &str = "/var/run/docker.sock";
+
+impl Maker<'_> {
+    /// The label, if the file says something. Who gets less than with docker is told.
+    pub(super) fn docker_access(&mut self, path: &str, service: &Service) -> Option<(String, String)> {
+        let mount = service.volumes.iter().position(is_socket).map(|place| format!("{path}.volumes[{place}]"));
+        let api = service.use_api_socket.then(|| format!("{path}.use_api_socket"));
+        if let Some(api) = &api {
+            self.note(api, "use_api_socket gives the socket, and no logins to registries: the cluster has its own (cluster login)");
+        }
+        let Some(given) = service.extensions.get(KEY) else {
+            if let Some(asked) = mount.or(api).filter(|_| !service.labels.contains_key(LABEL)) {
+                self.note(
+                    &asked,
+                    format!("docker's socket is given for reading: a service that changes something there needs {KEY}: full"),
+                );
+            }
+            return None;
+        };
+        let (path, access) = (format!("{path}.{KEY}"), given.as_str().filter(|access| ["none", "read", "full"].contains(access)));
+        if access.is_none() {
+            self.problem(&path, format!("{KEY} is {given}"), "write none, read or full");
+        } else if mount.or(api).is_none() {
+            self.note(&path, format!("{KEY} has no effect: the service does not mount {SOCKET}"));
+        }
+        access.map(|access| (LABEL.to_owned(), access.to_owned()))
+    }
+}
+
+/// Whether hosts give their own socket for this mount.
+pub(super) fn is_socket(mount: &model::Mount) -> bool {
+    let source = mount.source.trim_start_matches('/');
+    let is_known = ["run/docker.sock", "run/cluster/docker.sock"].contains(&source.strip_prefix("var/").unwrap_or(source));
+    mount.kind == "bind" && !mount.is_relative && is_known
+}
+
+/// The mount that `use_api_socket` stands for.
+pub(super) fn api_socket(service: &Service) -> Option<Mount> {
+    let is_wanted = service.use_api_socket && service.volumes.iter().all(|mount| mount.target != SOCKET);
+    is_wanted.then(|| Mount { kind: MountKind::Bind { source: SOCKET.to_owned() }, target: SOCKET.to_owned(), read_only: false })
+}

@@ -1,0 +1,127 @@
+//! Bounds the head of a request in time and size, while a connection that says nothing may stay for ever.
+//!
+//! hyper's own timer counts from the last answer, and ends a connection without a word. So it is given one that never runs out, and only tells
+//! when a head is awaited. A head that takes too long is ended with bytes that none can have: hyper answers 400, and closes.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Sleep, sleep};
+use tokio_util::sync::DropGuard;
+
+/// From the first byte of a head to its last.
+const TIME: Duration = Duration::from_millis(900);
+/// Its bytes: fewer than hyper takes of a path, for which it has another status.
+const BYTES: usize = 63 << 10;
+const SPOILED: &[u8] = b"\0\r\n\r\n";
+
+/// What has come of the head that is awaited.
+#[derive(Default)]
+struct Head {
+    bytes: usize,
+    /// None before its first byte.
+    end: Option<Pin<Box<Sleep>>>,
+}
+
+/// The timer for hyper. It has a head while one is awaited.
+#[derive(Clone, Default)]
+pub(super) struct Heads(Arc<Mutex<Option<Head>>>);
+
+/// hyper holds it until a head is whole.
+struct Awaited(Heads);
+
+/// A connection whose heads are bounded.
+pub(super) struct Bounded<S> {
+    stream: S,
+    heads: Heads,
+    _ends: DropGuard,
+}
+
+impl Heads {
+    /// Bounds the heads of a stream. `ends` is held for as long as that lives, whoever takes it over.
+    pub(super) fn bound<S>(&self, stream: S, ends: DropGuard) -> Bounded<S> {
+        Bounded { stream, heads: self.clone(), _ends: ends }
+    }
+
+    fn head(&self) -> MutexGuard<'_, Option<Head>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl hyper::rt::Timer for Heads {
+    fn sleep(&self, _: Duration) -> Pin<Box<dyn hyper::rt::Sleep>> {
+        *self.head() = Some(Head::default());
+        Box::pin(Awaited(self.clone()))
+    }
+
+    fn sleep_until(&self, _: Instant) -> Pin<Box<dyn hyper::rt::Sleep>> {
+        self.sleep(Duration::MAX)
+    }
+}
+
+impl hyper::rt::Sleep for Awaited {}
+
+impl Future for Awaited {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<()> {
+        Poll::Pending
+    }
+}
+
+impl Drop for Awaited {
+    fn drop(&mut self) {
+        *self.0.head() = None;
+    }
+}
+
+impl Head {
+    /// Reads on. Gives how many bytes came, or none when this head will never be whole.
+    fn read(&mut self, stream: Pin<&mut impl AsyncRead>, context: &mut Context<'_>, room: &mut [u8]) -> Poll<io::Result<Option<usize>>> {
+        let most = room.len().min(BYTES - self.bytes);
+        if most == 0 {
+            return Poll::Ready(Ok(None));
+        }
+        let mut room = ReadBuf::new(&mut room[..most]);
+        if stream.poll_read(context, &mut room)?.is_pending() {
+            return self.end.as_mut().map_or(Poll::Pending, |end| end.as_mut().poll(context).map(|()| Ok(None)));
+        }
+        let came = room.filled();
+        self.bytes += came.len();
+        // Some clients send an empty line after a body.
+        if !came.trim_ascii().is_empty() {
+            self.end.get_or_insert_with(|| Box::pin(sleep(TIME)));
+        }
+        Poll::Ready(Ok(Some(came.len()).filter(|count| *count > 0 || self.end.is_none())))
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Bounded<S> {
+    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let Self { stream, heads, .. } = self.get_mut();
+        let mut head = heads.head();
+        let Some(head) = head.as_mut() else { return Pin::new(stream).poll_read(context, buffer) };
+        head.read(Pin::new(stream), context, buffer.initialize_unfilled()).map_ok(|came| match came {
+            Some(count) => buffer.advance(count),
+            None => buffer.put_slice(&SPOILED[..SPOILED.len().min(buffer.remaining())]),
+        })
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Bounded<S> {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}

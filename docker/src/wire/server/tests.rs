@@ -1,0 +1,159 @@
+//! The wire as a stranger meets it, with endpoints of the tests' own.
+
+use std::sync::Mutex;
+
+use bytes::Bytes;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+
+use super::*;
+
+/// What takes longer hangs.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// Longer than a head may take.
+const REST: Duration = Duration::from_millis(1200);
+const PING: &[u8] = b"GET /ping HTTP/1.1\r\nHost: d\r\n\r\n";
+
+/// A client's end, and `gone` of each of its calls.
+fn connect() -> (UnixStream, mpsc::UnboundedReceiver<CancellationToken>) {
+    let ((client, server), (calls, called)) = (UnixStream::pair().unwrap(), mpsc::unbounded_channel());
+    let hung_up = hung_up(watcher(&server).unwrap());
+    tokio::spawn(converse(server, hung_up, move |request, gone| {
+        drop(calls.send(gone.clone()));
+        let path = request.uri().path().to_owned();
+        endpoint(Call::new(request.into_parts(), Version::OWN, &path, Access::Full, gone))
+    }));
+    (client, called)
+}
+
+async fn endpoint(mut call: Call) -> Answer {
+    match call.object.as_str() {
+        "/json" => call.json::<serde_json::Value>().await.and_then(|value| reply::json(&value)),
+        "/silent" => reply::stream(reply::JSON, futures::stream::pending()),
+        "/never" => std::future::pending().await,
+        "/attach" => {
+            let upgrade = call.upgrade().unwrap();
+            tokio::spawn(async move {
+                let mut taken = TokioIo::new(upgrade.await.unwrap());
+                let mut said = Vec::new();
+                taken.read_to_end(&mut said).await.unwrap();
+                taken.write_all(&said).await.unwrap();
+                call.gone.cancelled().await;
+            });
+            reply::switching("tcp", reply::JSON)
+        }
+        _ => Ok(reply::whole("text/plain", Bytes::from_static(b"pong"))),
+    }
+}
+
+/// What comes, up to a text.
+async fn hear(client: &mut UnixStream, end: &str) -> String {
+    let mut heard = String::new();
+    while !heard.ends_with(end) {
+        heard.push(timeout(PATIENCE, client.read_u8()).await.unwrap().unwrap_or_else(|error| panic!("{heard}: {error}")).into());
+    }
+    heard
+}
+
+#[tokio::test]
+async fn malformed_huge_and_half_sent_requests_get_a_400_and_the_door() {
+    let post = |rest: &str| format!("POST /json HTTP/1.1\r\n{rest}");
+    let requests = [
+        "\x16\x03\x01\x02\x00\x01".to_owned(),
+        "nonsense\r\n\r\n".to_owned(),
+        "G".to_owned(),
+        "GET /ping HTTP/1.1\r\nHost: d\r\n".to_owned(),
+        format!("GET /{} HTTP/1.1\r\n\r\n", "x".repeat(70 << 10)),
+        format!("GET /ping HTTP/1.1\r\nX: {}\r\n\r\n", "x".repeat(4 << 20)),
+        "\r\n".repeat(1 << 20) + "G",
+        post("Content-Length: -1\r\n\r\n"),
+        post("Content-Length: 1\r\nContent-Length: 2\r\n\r\n{}"),
+        post("Content-Length: 9\r\n\r\n{"),
+        post("Content-Length: 99999999999\r\n\r\n{"),
+        post("Transfer-Encoding: chunked\r\n\r\nzz\r\n"),
+        post("Transfer-Encoding: chunked\r\n\r\n5\r\n{"),
+    ];
+    let tries = requests.iter().flat_map(|request| [(request, false), (request, true)]).map(async |(request, closes)| {
+        let mut client = connect().0;
+        client.write_all(PING).await.unwrap();
+        hear(&mut client, "pong").await;
+        // The daemon may have heard enough.
+        drop(client.write_all(request.as_bytes()).await);
+        if closes {
+            drop(client.shutdown().await);
+        }
+        let mut heard = Vec::new();
+        drop(timeout(PATIENCE, client.read_to_end(&mut heard)).await.unwrap());
+        assert!(heard.starts_with(b"HTTP/1.1 400 "), "{request:.60?}: {}", String::from_utf8_lossy(&heard));
+    });
+    futures::future::join_all(tries).await;
+}
+
+#[tokio::test]
+async fn a_head_that_drips_is_not_waited_for() {
+    let (mut hears, mut says) = connect().0.into_split();
+    tokio::spawn(async move {
+        while says.write_all(b"G").await.is_ok() {
+            sleep(Duration::from_millis(100)).await;
+        }
+    });
+    let mut heard = [0; 12];
+    timeout(PATIENCE, hears.read_exact(&mut heard)).await.unwrap().unwrap();
+    assert_eq!(&heard, b"HTTP/1.1 400");
+}
+
+#[tokio::test]
+async fn a_connection_may_rest_before_and_after_any_request() {
+    let unread = b"POST /ping HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}";
+    let requests: [(&[u8], &str); 4] =
+        [(b"", ""), (PING, "pong"), (unread, "pong"), (b"POST /json HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}\r\n", "{}\n")];
+    let tries = requests.map(async |(request, answer)| {
+        let mut client = connect().0;
+        client.write_all(request).await.unwrap();
+        hear(&mut client, answer).await;
+        sleep(REST).await;
+        client.write_all(PING).await.unwrap();
+        assert!(hear(&mut client, "pong").await.starts_with("HTTP/1.1 200 "));
+    });
+    futures::future::join_all(tries).await;
+}
+
+#[tokio::test]
+async fn who_sends_no_more_is_not_gone_and_who_closes_is() {
+    let attach = "POST /attach HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n";
+    let requests = [("GET /never HTTP/1.1\r\n\r\n", "", ""), ("GET /silent HTTP/1.1\r\n\r\n", "\r\n\r\n", ""), (attach, "\r\n\r\n", "hi")];
+    let tries = requests.map(async |(request, head, input)| {
+        let (mut client, mut calls) = connect();
+        client.write_all(request.as_bytes()).await.unwrap();
+        hear(&mut client, head).await;
+        client.write_all(input.as_bytes()).await.unwrap();
+        sleep(REST).await;
+        client.shutdown().await.unwrap();
+        assert_eq!(hear(&mut client, input).await, input);
+        let gone = calls.recv().await.unwrap();
+        sleep(REST).await;
+        assert!(!gone.is_cancelled(), "{request}");
+        drop(client);
+        timeout(PATIENCE, gone.cancelled()).await.unwrap();
+    });
+    futures::future::join_all(tries).await;
+}
+
+#[tokio::test]
+async fn an_answer_that_waits_holds_up_no_other_of_its_reader() {
+    let (seat, begun) = (Room::default().enter(Access::Read, String::new).unwrap(), Mutex::new(0));
+    let waits = || {
+        seat.in_turn(async {
+            *begun.lock().unwrap() += 1;
+            std::future::pending::<()>().await;
+        })
+    };
+    let mut waiting = Box::pin(futures::future::join_all([waits(), waits(), waits()]));
+    assert!(futures::poll!(&mut waiting).is_pending());
+    assert_eq!(*begun.lock().unwrap(), 2);
+    tokio::select! {
+        _ = waiting => unreachable!(),
+        answered = timeout(PATIENCE, seat.in_turn(async {})) => answered.unwrap(),
+    }
+}

@@ -1,0 +1,79 @@
+//! The authority of one host's port for docker's clients. It has nothing to do with the cluster's: no node's certificate opens the port, and
+//! no node can pass for it.
+
+use std::sync::Arc;
+
+use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::{RootCertStore, ServerConfig};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+/// Its certificate and key, as PEM.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Authority {
+    certificate: String,
+    key: String,
+}
+
+/// What a client needs, as PEM.
+pub struct Papers {
+    /// The certificate by which it knows this host.
+    pub authority: String,
+    /// Its own.
+    pub certificate: String,
+    /// Its key, which is kept nowhere else.
+    pub key: String,
+}
+
+impl Authority {
+    pub(super) fn new() -> anyhow::Result<Self> {
+        let (key, mut params) = (KeyPair::generate()?, named("cluster docker authority", Vec::new())?);
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        Ok(Self { certificate: params.self_signed(&key)?.pem(), key: key.serialize_pem() })
+    }
+
+    /// The papers of a new client, and the digest that he is known by.
+    pub(super) fn client(&self, name: &str) -> anyhow::Result<(Papers, String)> {
+        let (certificate, key) = self.sign(named(name, Vec::new())?, ExtendedKeyUsagePurpose::ClientAuth)?;
+        let papers = Papers { authority: self.certificate.clone(), certificate: certificate.pem(), key: key.serialize_pem() };
+        Ok((papers, digest(certificate.der())))
+    }
+
+    /// The port's side, under the names that clients know this host by. TLS 1.3 alone, and no session is resumed: each shows his certificate.
+    pub(super) fn server(&self, hosts: Vec<String>) -> anyhow::Result<ServerConfig> {
+        let (certificate, key) = self.sign(named("cluster docker port", hosts)?, ExtendedKeyUsagePurpose::ServerAuth)?;
+        let (provider, mut roots) = (Arc::new(rustls::crypto::aws_lc_rs::default_provider()), RootCertStore::empty());
+        roots.add(CertificateDer::from_pem_slice(self.certificate.as_bytes())?)?;
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build()?;
+        let mut config = ServerConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&rustls::version::TLS13])?
+            .with_client_cert_verifier(verifier)
+            .with_single_cert(vec![certificate.der().clone()], PrivatePkcs8KeyDer::from(key.serialize_der()).into())?;
+        (config.session_storage, config.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 0);
+        Ok(config)
+    }
+
+    fn sign(&self, mut params: CertificateParams, purpose: ExtendedKeyUsagePurpose) -> anyhow::Result<(rcgen::Certificate, KeyPair)> {
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![purpose];
+        params.use_authority_key_identifier_extension = true;
+        let (issuer, key) = (Issuer::from_ca_cert_pem(&self.certificate, KeyPair::from_pem(&self.key)?)?, KeyPair::generate()?);
+        Ok((params.signed_by(&key, &issuer)?, key))
+    }
+}
+
+/// It has no end of its own: how long a client may come is in the list.
+fn named(name: &str, hosts: Vec<String>) -> Result<CertificateParams, rcgen::Error> {
+    let mut params = CertificateParams::new(hosts)?;
+    params.distinguished_name.push(DnType::CommonName, name);
+    Ok(params)
+}
+
+pub(super) fn digest(certificate: &CertificateDer<'_>) -> String {
+    format!("{:x}", Sha256::digest(certificate))
+}

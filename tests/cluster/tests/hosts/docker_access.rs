@@ -1,0 +1,110 @@
+//! Who gets to docker's API, and how: containers that mount its socket, and other machines over TLS.
+
+use std::io::Read as _;
+use std::os::unix::net::UnixStream;
+
+use cluster_lab::Lab;
+
+const SOCKET: &str = "type=bind,source=/var/run/docker.sock,target=/var/run/docker.sock";
+
+/// A service with the socket, and this machine's `docker`.
+fn create(lab: &Lab, name: &str, flags: &str) {
+    let docker = "type=bind,source=$(readlink -f $(command -v docker)),target=/bin/docker,readonly";
+    let made =
+        lab.shell("m1", &format!("$CLUSTER_BIN service create -d --name {name} --mount {SOCKET} --mount {docker} {flags} web sleep 1000"));
+    assert_eq!(made.code, 0, "{made:?}");
+}
+
+#[test]
+fn a_service_gets_the_socket_with_its_rights_and_keeps_it_through_a_restart() {
+    let mut lab = Lab::cluster(&["m1"], &[]);
+    create(&lab, "reads", "--user 1000 --read-only --mount type=tmpfs,target=/var/run");
+    create(&lab, "full", "--user 1000 --docker-access full");
+    create(&lab, "none", "--docker-access none");
+    create(&lab, "root", "");
+    ["reads", "full", "none", "root"].into_iter().for_each(|name| lab.until_running("m1", name, 1));
+    let inside = |lab: &Lab, name: &str, command: &str| lab.ask("m1", &["exec", name, "sh", "-c", command]);
+    let rights = |lab: &Lab| {
+        lab.until("the socket answers", || (inside(lab, "reads", "test -S /var/run/docker.sock && docker ps").code == 0).then_some(()));
+        let refused = inside(lab, "reads", "docker volume create data");
+        assert!(refused.err.contains("--docker-access full"), "{refused:?}");
+        assert_eq!(inside(lab, "full", "docker volume create data").out, "data\n");
+    };
+    rights(&lab);
+    assert_eq!(inside(&lab, "none", "ls /var/run/docker.sock /.docker-api 2>/dev/null; echo").out, "\n");
+    for harm in ["chmod 0 /var/run/docker.sock", "rm /.docker-api/docker.sock", "ls /.docker-api/../full"] {
+        assert_ne!(inside(&lab, "root", harm).code, 0, "{harm}");
+    }
+
+    // One who takes all that he gets is in nobody's way.
+    let read = || UnixStream::connect(lab.disk("m1").join("docker/read/docker.sock")).unwrap();
+    let (held, mut refused): (Vec<UnixStream>, _) = ((0..128).map(|_| read()).collect(), String::new());
+    read().read_to_string(&mut refused).unwrap();
+    assert!(refused.starts_with("HTTP/1.1 429 "), "{refused}");
+    rights(&lab);
+    drop(held);
+
+    let tasks = lab.running("m1", "reads");
+    lab.kill_daemon("m1", "KILL");
+    lab.start("m1");
+    rights(&lab);
+    assert_eq!(lab.running("m1", "reads")[0]["ID"], tasks[0]["ID"]);
+
+    let token = lab.must("m1", &["token", "create", "--role", "deploy", "ci"]).out;
+    let deployer = format!("CLUSTER_HOST={} CLUSTER_TOKEN={} $CLUSTER_BIN", lab.ip("m1"), token.trim());
+    for words in [
+        &format!("service create -d --mount {SOCKET} web"),
+        "service create -d --docker-access full web",
+        "service update -d --container-label-add cluster.docker-access=full reads",
+        "service update -d --image web reads",
+        "exec full true",
+    ] {
+        let refused = lab.shell("m1", &format!("{deployer} {words}"));
+        assert!(refused.code == 4 && refused.err.contains("operator"), "{words}: {refused:?}");
+    }
+    let wrong = lab.ask("m1", &["service", "create", "-d", "--container-label", "cluster.docker-access=all", "web"]);
+    assert!(wrong.err.contains("none, read or full"), "{wrong:?}");
+}
+
+#[test]
+fn another_machine_comes_with_a_certificate_until_that_is_revoked() {
+    let mut lab = Lab::boot(&["m1", "laptop"]);
+    lab.start_with("m1", &["--docker-addr", "0.0.0.0:2376"]);
+    lab.form(&["m1"], &[]);
+    let (m1, folder) = (lab.ip("m1"), lab.folder().display());
+    let on = |host: &str, command: &str| {
+        lab.shell(host, &format!("export DOCKER_CONFIG={folder}/{host}/docker NO_PROXY='*'; cd {folder}; {command}"))
+    };
+    let must = |host: &str, command: &str| {
+        let answer = on(host, command);
+        assert_eq!(answer.code, 0, "{command}: {answer:?}");
+        answer.out
+    };
+    must("m1", "$CLUSTER_BIN context docker create here && docker --context here ps");
+    must("m1", &format!("$CLUSTER_BIN context docker create round --tls {m1} && docker --context round ps"));
+    for (name, flags) in [("admin", ""), ("watcher", "--docker-access read"), ("brief", "--ttl 0s")] {
+        must("m1", &format!("$CLUSTER_BIN context docker create {name} --tls {m1} {flags} --export >{name}.tar"));
+        must("laptop", &format!("docker context import {name} {name}.tar"));
+    }
+    assert_eq!(lab.list("m1", &["context", "docker", "ls"]).len(), 4);
+    assert_eq!(must("laptop", "docker --context admin volume create data"), "data\n");
+    assert!(must("laptop", "docker --context watcher volume ls -q").contains("data"));
+    assert!(on("laptop", "docker --context watcher volume rm data").err.contains("may only read"));
+    assert!(on("laptop", "docker --context brief ps").err.contains("has ended"));
+
+    // Nothing but a certificate of the list opens it: neither none nor a look-alike.
+    must("laptop", "tar xf admin.tar && openssl req -x509 -newkey ed25519 -nodes -subj /CN=admin -keyout own.key -out own.pem");
+    let ping = |shown: &str| on("laptop", &format!("curl -sS --cacert tls/docker/ca.pem {shown} https://{m1}:2376/_ping")).out;
+    assert_eq!([ping(""), ping("--cert own.pem --key own.key")], ["", ""]);
+    assert_eq!(ping("--cert tls/docker/cert.pem --key tls/docker/key.pem"), "OK");
+
+    // What is under way ends with the certificate.
+    let events = format!("NO_PROXY='*' DOCKER_CONFIG={folder}/laptop/docker docker --context admin events >{folder}/events 2>&1");
+    let mut follower = lab.spawn_program("laptop", "sh", &["-c", &events]);
+    lab.until("it follows", || must("m1", "docker --context here volume create >/dev/null; cat events").contains("volume").then_some(()));
+    lab.must("m1", &["context", "docker", "revoke", "admin"]);
+    lab.until("the follower is sent away", || follower.try_wait().unwrap());
+    follower.wait().unwrap();
+    assert!(on("laptop", "docker --context admin ps").err.contains("revoked"));
+    must("laptop", "docker --context watcher ps");
+}
