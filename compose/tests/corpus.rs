@@ -12,7 +12,7 @@ use cluster_compose::stack::{Found, Luggage, stack};
 use cluster_compose::{Folder, Loaded, Problems, Request, load};
 use cluster_decide::routes::labels;
 use cluster_decide::validate;
-use cluster_types::{Routing, ServiceSpec};
+use cluster_types::{MountKind, Routing, ServiceSpec};
 use serde_json::Value;
 
 /// Sets whose difference is meant: project, set, why.
@@ -190,7 +190,7 @@ impl Luggage for Project<'_> {
 /// Each project becomes a stack, or says with its place what a cluster does not have.
 #[test]
 fn real_projects_become_stacks_or_say_why_not() {
-    let (mut stacks, mut reasons) = (0, BTreeMap::<String, (usize, usize)>::new());
+    let (mut stacks, mut sockets, mut reasons) = (0, 0, BTreeMap::<String, (usize, usize)>::new());
     let accepted: Vec<Set> = sets().into_iter().filter(|set| set.verdict == "ok").collect();
     for set in &accepted {
         let project = Project { root: corpus().join(&set.project), create: &set.create };
@@ -199,6 +199,9 @@ fn real_projects_become_stacks_or_say_why_not() {
             Ok(stack) => {
                 assert_eq!(stack.services.len(), loaded.project.services.len(), "{}/{}", set.project, set.name);
                 stacks += 1;
+                let mut mounts = stack.services.iter().flat_map(|service| &service.spec.task.container.mounts);
+                sockets +=
+                    usize::from(mounts.any(|mount| matches!(&mount.kind, MountKind::Bind { source } if source.ends_with("/docker.sock"))));
             }
             Err(problems) => {
                 let placed = problems.0.iter().all(|problem| problem.place.is_some() && !problem.what.is_empty());
@@ -221,6 +224,7 @@ fn real_projects_become_stacks_or_say_why_not() {
     }
     let mut reasons: Vec<((usize, usize), String)> = reasons.into_iter().map(|(reason, counts)| (counts, reason)).collect();
     reasons.sort_by(|one, other| other.cmp(one));
+    println!("{sockets} stacks mount docker's socket");
     println!("{stacks} of {} become stacks; the others lack, of which the second number lacks nothing else:", accepted.len());
     reasons.iter().for_each(|((all, alone), reason)| println!("{all:4} {alone:4} {reason}"));
     assert!(stacks > accepted.len() / 4, "{stacks} of {}", accepted.len());

@@ -1,6 +1,7 @@
 //! The authority of one host's port for docker's clients. It has nothing to do with the cluster's: no node's certificate opens the port, and
 //! no node can pass for it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose};
@@ -44,8 +45,9 @@ impl Authority {
     }
 
     /// The port's side, under the names that clients know this host by. TLS 1.3 alone, and no session is resumed: each shows his certificate.
-    pub(super) fn server(&self, hosts: Vec<String>) -> anyhow::Result<ServerConfig> {
-        let (certificate, key) = self.sign(named("cluster docker port", hosts)?, ExtendedKeyUsagePurpose::ServerAuth)?;
+    pub(super) fn server(&self, hosts: &BTreeSet<String>) -> anyhow::Result<ServerConfig> {
+        let (certificate, key) =
+            self.sign(named("cluster docker port", hosts.iter().cloned().collect())?, ExtendedKeyUsagePurpose::ServerAuth)?;
         let (provider, mut roots) = (Arc::new(rustls::crypto::aws_lc_rs::default_provider()), RootCertStore::empty());
         roots.add(CertificateDer::from_pem_slice(self.certificate.as_bytes())?)?;
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build()?;

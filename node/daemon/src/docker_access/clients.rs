@@ -2,6 +2,7 @@
 //!
 //! A certificate counts while its digest is in the list. So one is revoked for good by taking it out, and the authority's key alone opens nothing.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -34,7 +35,9 @@ pub struct Client {
 pub(super) struct List {
     pub(super) authority: Authority,
     /// By the digests of their certificates.
-    pub(super) clients: std::collections::BTreeMap<String, Client>,
+    pub(super) clients: BTreeMap<String, Client>,
+    /// The names of this host. They stay, so that who was revoked gets far enough to be told.
+    pub(super) hosts: BTreeSet<String>,
 }
 
 /// The list of one host.
@@ -66,8 +69,9 @@ impl Clients {
             if list.clients.values().any(|known| known.name == client.name) {
                 return Ok(None);
             }
+            list.hosts.insert(client.host.clone());
             // A name that no certificate can have would close the port to all.
-            list.authority.server(vec![client.host.clone()])?;
+            list.authority.server(&list.hosts)?;
             let (papers, digest) = list.authority.client(&client.name)?;
             list.clients.insert(digest, client);
             Ok(Some(papers))
@@ -98,7 +102,9 @@ impl Clients {
         // Two commands at once must not bring back whom one of them has revoked.
         let lock = File::open(&self.data_dir)?;
         flock(&lock, FlockOperation::LockExclusive)?;
-        let first = || Authority::new().map(|authority| List { authority, clients: Default::default() }).map_err(io::Error::other);
+        let first = || {
+            Authority::new().map(|authority| List { authority, clients: BTreeMap::new(), hosts: BTreeSet::new() }).map_err(io::Error::other)
+        };
         let mut list = self.read()?.map_or_else(first, Ok)?;
         let outcome = change(&mut list).map_err(io::Error::other)?;
         replace(&self.file(), &serde_json::to_vec(&list)?)?;

@@ -94,7 +94,7 @@ impl Known {
 
     fn read(&self) -> io::Result<Option<(TlsAcceptor, BTreeMap<String, Client>)>> {
         let Some(list) = self.clients.read()? else { return Ok(None) };
-        let config = list.authority.server(list.clients.values().map(|client| client.host.clone()).collect()).map_err(io::Error::other)?;
+        let config = list.authority.server(&list.hosts).map_err(io::Error::other)?;
         Ok(Some((Arc::new(config).into(), list.clients)))
     }
 }

@@ -68,9 +68,10 @@ fn a_service_gets_the_socket_with_its_rights_and_keeps_it_through_a_restart() {
 
 #[test]
 fn another_machine_comes_with_a_certificate_until_that_is_revoked() {
-    let mut lab = Lab::boot(&["m1", "laptop"]);
+    let mut lab = Lab::boot(&["m1", "w1", "laptop"]);
     lab.start_with("m1", &["--docker-addr", "0.0.0.0:2376"]);
-    lab.form(&["m1"], &[]);
+    lab.start("w1");
+    lab.form(&["m1"], &["w1"]);
     let (m1, folder) = (lab.ip("m1"), lab.folder().display());
     let on = |host: &str, command: &str| {
         lab.shell(host, &format!("export DOCKER_CONFIG={folder}/{host}/docker NO_PROXY='*'; cd {folder}; {command}"))
@@ -92,10 +93,12 @@ fn another_machine_comes_with_a_certificate_until_that_is_revoked() {
     assert!(on("laptop", "docker --context watcher volume rm data").err.contains("may only read"));
     assert!(on("laptop", "docker --context brief ps").err.contains("has ended"));
 
-    // Nothing but a certificate of the list opens it: neither none nor a look-alike.
+    // Nothing but a certificate of the list opens it: not none, not a look-alike, not a node's.
+    let node: serde_json::Value = serde_json::from_slice(&std::fs::read(lab.disk("w1").join("identity.json")).unwrap()).unwrap();
+    std::fs::write(lab.folder().join("node.pem"), ["certificate", "key"].map(|part| node[part].as_str().unwrap()).concat()).unwrap();
     must("laptop", "tar xf admin.tar && openssl req -x509 -newkey ed25519 -nodes -subj /CN=admin -keyout own.key -out own.pem");
     let ping = |shown: &str| on("laptop", &format!("curl -sS --cacert tls/docker/ca.pem {shown} https://{m1}:2376/_ping")).out;
-    assert_eq!([ping(""), ping("--cert own.pem --key own.key")], ["", ""]);
+    assert_eq!(["", "--cert own.pem --key own.key", "--cert node.pem"].map(ping), ["", "", ""]);
     assert_eq!(ping("--cert tls/docker/cert.pem --key tls/docker/key.pem"), "OK");
 
     // What is under way ends with the certificate.
