@@ -7,8 +7,10 @@ mod fault;
 mod filters;
 pub(crate) mod frame;
 pub(crate) mod go;
+mod head;
 pub(crate) mod hijack;
 pub(crate) mod reply;
+mod room;
 mod server;
 mod version;
 
@@ -16,5 +18,6 @@ pub(crate) use call::{Call, nanoseconds};
 pub(crate) use fault::Fault;
 pub(crate) use filters::Filters;
 pub(crate) use reply::Answer;
-pub use server::{serve, serve_connection};
+pub use room::{Room, Seat};
+pub use server::{refusal, serve, serve_connection};
 pub(crate) use version::Version;

@@ -11,7 +11,7 @@ use super::config::LocalImage;
 use super::container::Container;
 use super::{Shared, failed, files};
 use crate::record::{self, Record, private_dir};
-use crate::{ContainerConfig, ImageHold, RuntimeError, grant};
+use crate::{ContainerConfig, ImageHold, RuntimeError, docker_socket, grant};
 
 /// Prepares a container; one that is prepared, runs or ended stays as it is.
 pub(super) async fn prepare(shared: &Arc<Shared>, config: &ContainerConfig) -> Result<(), RuntimeError> {
@@ -33,8 +33,9 @@ pub(super) async fn gather(shared: &Shared, config: &ContainerConfig) -> Result<
     let cdi_dirs = grant::CDI_DIRS.map(Path::new);
     let mut edits = grant::edits(&config.generic, &cdi_dirs).map_err(RuntimeError::Rejected)?;
     grant::host::add(&config.spec.container.isolation, &cdi_dirs, &mut edits).map_err(RuntimeError::Rejected)?;
+    let docker_socket = docker_socket::folder(shared.config.docker.as_ref(), &config.spec.container, config.standalone.is_none())?;
     let attachment = attach(shared, config).await?;
-    Ok((Record { edits, ..record(shared, config, image, attachment) }, hold))
+    Ok((Record { edits, docker_socket, ..record(shared, config, image, attachment) }, hold))
 }
 
 /// From here on it is known as prepared.
@@ -69,6 +70,7 @@ pub(super) fn record(shared: &Shared, config: &ContainerConfig, image: LocalImag
         edits: grant::Edits::default(),
         volumes: shared.config.volumes_dir.clone(),
         trees: image.trees,
+        docker_socket: None,
     }
 }
 
