@@ -41,7 +41,9 @@ pub(super) async fn stat(engine: &Arc<Engine>, call: Call) -> Answer {
 pub(super) async fn get(engine: &Arc<Engine>, call: Call) -> Answer {
     let (plain, container) = named(engine, &call).await?;
     let stat = look(plain, &container, &call).await?;
-    let copy = Copy::Out { path: path(&call)?, name: name(call.text("path")).into(), follow: false };
+    // The `docker` command puts the name that is wanted in the place of the dot.
+    let name = Some(name(call.text("path"))).filter(|name| *name != ".").unwrap_or("./");
+    let copy = Copy::Out { path: path(&call)?, name: name.into(), follow: false };
     let Execution { output, errors, ended, .. } = plain.copy(&container, copy).await?;
     let end = outcome(errors, ended).map(|outcome| outcome.map(|()| Default::default()).map_err(|fault| io::Error::other(fault.message)));
     plain.tell(&container, "archive-path", &[]);

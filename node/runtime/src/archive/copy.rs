@@ -21,7 +21,7 @@ pub enum Copy {
     Out {
         /// In the container.
         path: PathBuf,
-        /// What it is called in the tar; `.` for a folder's contents alone.
+        /// What it is called in the tar; `.` for a folder's contents alone, and `./` for those with that before each name.
         name: PathBuf,
         /// Whether a link at the path stands for what it leads to.
         follow: bool,

@@ -93,7 +93,7 @@ impl<W: Write> Packer<'_, W> {
         let kind = what.file_type();
         if kind.is_dir() {
             let folder = File::from(openat(&found, ".", OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?);
-            let mut header = self.header(&what, Some(&folder))?;
+            let mut header = self.header(&what, Some(&folder), &shown.join(""))?;
             self.tar.append_data(&mut header, shown.join(""), io::empty())?;
             return names(&folder);
         }
@@ -106,13 +106,15 @@ impl<W: Write> Packer<'_, W> {
             header.set_metadata(&what);
             header.set_entry_type(EntryType::Link);
             header.set_size(0);
+            let finer: Vec<_> = self.spelt("path", &shown).into_iter().chain(self.spelt("linkpath", first)).collect();
+            self.tar.append_pax_extensions(finer.iter().map(|(key, value)| (key.as_str(), value.as_slice())))?;
             self.tar.append_link(&mut header, &shown, first)?;
             return Ok(Vec::new());
         }
         if kind.is_file() {
             self.file(&found, &what, &shown)?;
         } else {
-            let mut header = self.header(&what, None)?;
+            let mut header = self.header(&what, None, &shown)?;
             if kind.is_symlink() {
                 let target = readlinkat(&found, "", Vec::new())?;
                 self.tar.append_link(&mut header, &shown, OsStr::from_bytes(target.to_bytes()))?;
@@ -143,7 +145,7 @@ impl<W: Write> Packer<'_, W> {
     fn file(&mut self, found: &File, what: &Metadata, shown: &Path) -> io::Result<()> {
         let flags = OFlags::RDONLY | OFlags::CLOEXEC;
         let file = File::from(openat(self.descriptors, found.as_raw_fd().to_string(), flags, Mode::empty())?);
-        let mut header = self.header(what, Some(&file))?;
+        let mut header = self.header(what, Some(&file), shown)?;
         let parts = if self.manner == Manner::Plain { vec![(0, what.len())] } else { parts(&file, what)? };
         let map = describe(&parts, &mut header, what.len());
         // The library writes the header alone: it would copy the content in small pieces.
@@ -167,8 +169,13 @@ impl<W: Write> Packer<'_, W> {
         out.write_all(&[0; 512][..usize::try_from(padding).unwrap_or_default()])
     }
 
+    /// A path with its `./`, where that is asked for: the library leaves it out.
+    fn spelt(&self, key: &str, path: &Path) -> Option<(String, Vec<u8>)> {
+        (self.name.as_os_str() == "./").then(|| (key.to_owned(), path.as_os_str().as_bytes().to_vec()))
+    }
+
     /// What a tar says of a file before its name and content: the finer points go before, for those who understand them.
-    fn header(&mut self, what: &Metadata, open: Option<&File>) -> io::Result<Header> {
+    fn header(&mut self, what: &Metadata, open: Option<&File>, shown: &Path) -> io::Result<Header> {
         let mut header = Header::new_gnu();
         if self.manner == Manner::Plain {
             header.set_metadata_in_mode(what, HeaderMode::Deterministic);
@@ -176,7 +183,7 @@ impl<W: Write> Packer<'_, W> {
             return Ok(header);
         }
         header.set_metadata(what);
-        let mut finer: Vec<(String, Vec<u8>)> = Vec::new();
+        let mut finer: Vec<(String, Vec<u8>)> = self.spelt("path", shown).into_iter().collect();
         if what.mtime_nsec() != 0 && what.mtime() >= 0 {
             finer.push(("mtime".to_owned(), format!("{}.{:09}", what.mtime(), what.mtime_nsec()).into_bytes()));
         }
