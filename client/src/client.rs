@@ -85,7 +85,7 @@ impl Client {
     }
 
     /// Opens a stream again that broke. Who follows waits until somebody answers, and is told so; who only reads is told why he has not all.
-    pub async fn again<T>(&self, follows: bool, open: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
+    pub async fn again<T, F: Future<Output = Result<T, Failure>>>(&self, follows: bool, open: impl Fn() -> F) -> Result<T, Failure> {
         let mut told = false;
         loop {
             tokio::time::sleep(PAUSE).await;

@@ -41,7 +41,7 @@ impl Events {
                 Ok(None) => return Ok(None),
                 Err(_) => {
                     let (client, rest) = (&self.client, &self.rest);
-                    let open = async || client.read(client.control().events(rest.clone())).await;
+                    let open = || async { client.read(client.control().events(rest.clone())).await };
                     self.stream = client.again(!rest.past_only && rest.until_ms.is_none(), open).await?;
                 }
             }

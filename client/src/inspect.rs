@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 
 pub use network::{DRIVER as NETWORK_DRIVER, SCOPE as NETWORK_SCOPE};
 pub use service::scaling;
-pub use spec::node_loss;
+pub use spec::{node_loss, service as spec_json};
 
 /// What every object begins with.
 fn head(id: &str, meta: &Meta) -> Map<String, Value> {

@@ -9,13 +9,14 @@ use crate::wire::Fault;
 pub struct Engine {
     /// Leads to this host's daemon, and through it to the managers.
     pub(crate) client: Client,
+    pub(crate) swarm: crate::swarm::Shared,
 }
 
 impl Engine {
     /// An engine that asks a daemon.
     #[must_use]
     pub fn new(client: Client) -> Self {
-        Self { client }
+        Self { client, swarm: Default::default() }
     }
 
     /// This host's daemon.

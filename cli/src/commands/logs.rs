@@ -1,13 +1,12 @@
 //! `cluster logs` and `cluster service logs`: lines of the containers of stacks, services and tasks, from the hosts that have them, in the order of
 //! their times.
 
-mod printed;
 mod style;
 
 use clap::Args;
 use cluster_api::pb;
 use cluster_client::spec::when::When;
-use cluster_client::{Client, Failure, ServiceView};
+use cluster_client::{Client, Failure, Printed, ServiceView};
 use cluster_types::Timestamp;
 use futures::StreamExt;
 use tonic::Streaming;
@@ -15,7 +14,6 @@ use tonic::Streaming;
 use super::stack::files::Files;
 use crate::print;
 use crate::render::age;
-use printed::Printed;
 use style::{Open, Style};
 
 /// Flags of `logs`.

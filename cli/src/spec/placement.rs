@@ -23,7 +23,7 @@ pub(crate) struct Placing {
     auto_rebalance: Option<bool>,
     /// What happens to tasks whose node is lost: keep (wait for it), replace (but for those with a volume there), fresh (also those, with an
     /// empty one); with a time after a while, such as replace=5m
-    #[arg(long, value_name = "RULE", value_parser = node_loss)]
+    #[arg(long, value_name = "RULE", value_parser = value::node_loss)]
     on_node_lost: Option<NodeLoss>,
 }
 
@@ -173,15 +173,4 @@ fn generic(text: &str) -> Result<(String, u64), String> {
     let (kind, count) = text.split_once('=').filter(|(kind, _)| !kind.trim().is_empty()).ok_or_else(wrong)?;
     let count = count.trim().parse().ok().filter(|count| *count > 0).ok_or_else(wrong)?;
     Ok((kind.trim().to_owned(), count))
-}
-
-fn node_loss(text: &str) -> Result<NodeLoss, String> {
-    match text.split_once('=').unwrap_or((text, "0")) {
-        ("keep", "0") => Ok(NodeLoss::Keep),
-        ("replace", after) => value::duration(after).map(|after| NodeLoss::Replace { after }),
-        ("fresh", after) => value::duration(after).map(|after| NodeLoss::Fresh { after }),
-        _ => Err(format!(
-            "`{text}` is no rule for lost nodes: use keep, replace, fresh, or replace=AFTER and fresh=AFTER, such as replace=5m"
-        )),
-    }
 }

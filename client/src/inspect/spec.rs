@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 use super::{generic, nanoseconds, put};
 
 /// A service's spec.
-pub(super) fn service(spec: &ServiceSpec) -> Value {
+pub fn service(spec: &ServiceSpec) -> Value {
     let mode = match spec.mode {
         ServiceMode::Replicated { replicas } => json!({ "Replicated": { "Replicas": replicas } }),
         ServiceMode::Global => json!({ "Global": {} }),

@@ -1,6 +1,6 @@
 //! Readers of single values: durations, CPUs, sizes, pairs, limits of the process. Each error says how it should be written.
 
-use cluster_types::{Constraint, HOST_GATEWAY, RestartCondition, Ulimit, UpdateOrder};
+use cluster_types::{Constraint, HOST_GATEWAY, NodeLoss, RestartCondition, Ulimit, UpdateOrder};
 
 pub use cluster_types::duration::parse as duration;
 
@@ -78,6 +78,18 @@ pub fn update_order(text: &str) -> Result<UpdateOrder, String> {
         "stop-first" => Ok(UpdateOrder::StopFirst),
         "start-first" => Ok(UpdateOrder::StartFirst),
         other => Err(format!("`{other}` is no update order: use stop-first or start-first")),
+    }
+}
+
+/// What happens to the tasks of a node that is lost.
+pub fn node_loss(text: &str) -> Result<NodeLoss, String> {
+    match text.split_once('=').unwrap_or((text, "0")) {
+        ("keep", "0") => Ok(NodeLoss::Keep),
+        ("replace", after) => duration(after).map(|after| NodeLoss::Replace { after }),
+        ("fresh", after) => duration(after).map(|after| NodeLoss::Fresh { after }),
+        _ => Err(format!(
+            "`{text}` is no rule for lost nodes: use keep, replace, fresh, or replace=AFTER and fresh=AFTER, such as replace=5m"
+        )),
     }
 }
 

@@ -17,6 +17,10 @@ pub(crate) struct Fault {
 }
 
 impl Fault {
+    /// What docker says on a manager that is locked.
+    pub(crate) const LOCKED: &str =
+        "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"docker swarm unlock\" to unlock it.";
+
     pub(crate) fn new(status: StatusCode, message: impl ToString) -> Self {
         Self { status, message: message.to_string() }
     }
@@ -41,6 +45,16 @@ impl Fault {
         Self::new(StatusCode::NOT_IMPLEMENTED, message)
     }
 
+    /// What it names has changed since the caller saw it. Clients look for these words, and try again.
+    pub(crate) fn out_of_sequence() -> Self {
+        Self::conflict("update out of sequence")
+    }
+
+    /// Whether this host cannot speak for a cluster, whatever the managers do.
+    pub(crate) fn is_of_no_manager(&self) -> bool {
+        [NO_MANAGER, Self::LOCKED].contains(&self.message.as_str())
+    }
+
     /// Something on this side failed.
     pub(crate) fn failed(message: impl ToString) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, message)
@@ -49,10 +63,12 @@ impl Fault {
 
 impl From<Failure> for Fault {
     fn from(failure: Failure) -> Self {
-        if failure.code.as_deref() == Some(code::NO_CLUSTER) {
-            return Self::new(StatusCode::SERVICE_UNAVAILABLE, NO_MANAGER);
-        }
+        let code = failure.code.as_deref().unwrap_or_default();
         let status = match failure.exit {
+            _ if code == code::NO_CLUSTER => return Self::new(StatusCode::SERVICE_UNAVAILABLE, NO_MANAGER),
+            Exit::Error if code == code::LOCKED => return Self::new(StatusCode::SERVICE_UNAVAILABLE, Self::LOCKED),
+            _ if code == code::CHANGED => return Self::out_of_sequence(),
+            _ if [code::AMBIGUOUS, code::PRECONDITION].contains(&code) => StatusCode::BAD_REQUEST,
             Exit::Usage => StatusCode::BAD_REQUEST,
             Exit::NotFound => StatusCode::NOT_FOUND,
             Exit::Denied => StatusCode::FORBIDDEN,

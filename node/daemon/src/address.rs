@@ -47,7 +47,9 @@ pub enum AddressError {
 /// When nothing was asked for and the machine has none, or several that could be meant.
 pub fn choose(asked: Option<&str>, port: u16, towards: Option<SocketAddr>) -> Result<Advertise, AddressError> {
     if let Some(asked) = asked {
-        return Ok(Advertise { address: resolve(asked, port)?, reason: "as given".to_owned() });
+        // Docker's users name a link, such as eth0.
+        let of_link = addresses().into_iter().find(|(link, _)| link == asked).map(|(_, address)| SocketAddr::new(address, port));
+        return Ok(Advertise { address: of_link.map_or_else(|| resolve(asked, port), Ok)?, reason: "as given".to_owned() });
     }
     if let Some(source) = towards.and_then(source_towards) {
         let reason = format!("the address from which this machine reaches {}", towards.map_or_else(String::new, |to| to.to_string()));

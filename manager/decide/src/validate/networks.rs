@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster_types::{EndpointMode, NetworkMode, NetworkSpec, ServiceSpec, TaskSpec, limits};
 
-use super::{Problems, labels, name};
+use super::{Problems, labels, name, words};
 
 /// What a service can name in the place of a network.
 const MODES: [&str; 2] = ["host", "none"];
@@ -50,7 +50,11 @@ pub(super) fn attachments(problems: &mut Problems, task: &TaskSpec) {
             if !networks.insert(attachment.network) {
                 problems.add("network", format!("{} is named twice", attachment.network));
             }
-            problems.each("aliases", &attachment.aliases, |problems, alias| name(problems, "", alias));
+            problems.each("aliases", &attachment.aliases, |problems, alias| {
+                if !words::is_host_name(alias) {
+                    name(problems, "", alias);
+                }
+            });
         });
     }
 }

@@ -55,7 +55,7 @@ fn affinity(problems: &mut Problems, affinity: &Affinity) {
     }
     match &affinity.target {
         // An id has the form of a name.
-        AffinityTarget::With(service) | AffinityTarget::Without(service) if !words::is_dns_label(service) => {
+        AffinityTarget::With(service) | AffinityTarget::Without(service) if !words::is_name(service) => {
             problems.add("", format!("{} is neither the name nor the id of a service", Words(service)));
         }
         AffinityTarget::With(_) | AffinityTarget::Without(_) => {}

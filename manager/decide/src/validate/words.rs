@@ -26,6 +26,11 @@ pub(super) fn is_dns_label(text: &str) -> bool {
     text.len() <= limits::NAME_CHARACTERS && text.starts_with(edge) && text.ends_with(edge) && text.chars().all(|c| edge(c) || c == '-')
 }
 
+/// The same, and `_` too: docker's stacks have it in every name, and resolvers take it.
+pub(super) fn is_name(text: &str) -> bool {
+    is_dns_label(&text.replace('_', "-"))
+}
+
 /// The label that is likest to a text that is none; none of what has nothing of one.
 pub(super) fn dns_label_like(text: &str) -> Option<String> {
     let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' };
@@ -44,7 +49,7 @@ pub(super) fn is_file_name(text: &str) -> bool {
 
 /// Whether a text is a host name: DNS labels of either case with dots between them, as long as the kernel takes.
 pub(super) fn is_host_name(text: &str) -> bool {
-    text.len() <= limits::NAME_CHARACTERS && text.split('.').all(|label| is_dns_label(&label.to_ascii_lowercase()))
+    text.len() <= limits::NAME_CHARACTERS && text.split('.').all(|label| is_name(&label.to_ascii_lowercase()))
 }
 
 /// Whether a constraint can name or compare with it.

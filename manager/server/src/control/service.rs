@@ -11,7 +11,7 @@ use cluster_decide::revision;
 use cluster_decide::routes::labels;
 use cluster_decide::validate::{self, Problem};
 use cluster_state::View;
-use cluster_types::{Change, Object, ObjectKey, Revision, Service, ServiceId, ServiceSpec, ServiceStep, Task, Version};
+use cluster_types::{Author, Change, Object, ObjectKey, Revision, Service, ServiceId, ServiceSpec, ServiceStep, Task, Version};
 
 use super::by::By;
 use super::conflicts::Conflicts;
@@ -119,7 +119,7 @@ pub(super) async fn remove(core: &Core, key: Key, request: pb::RemoveServiceRequ
     Ok(pb::RemoveServiceResponse { id: id.to_string() })
 }
 
-/// All services by id, or one.
+/// All services by id, or one. `ID@VERSION` means a service with nothing but that spec of it.
 pub(super) async fn list(core: &Core, request: pb::ListServicesRequest) -> Result<(pb::ListServicesResponse, Freshness), ApiError> {
     let after = page::after::<ServiceId>(&request.page_token)?;
     let (view, freshness) = core.read().await;
@@ -127,10 +127,19 @@ pub(super) async fn list(core: &Core, request: pb::ListServicesRequest) -> Resul
     let message = |service: &Arc<Service>| (service.id, message(&view, service, &conflicts));
     let page = if request.reference.is_empty() {
         page::cut(view.services().skip_while(|service| after.is_some_and(|after| service.id <= after)).map(message))
+    } else if let Some(service) = as_it_was(&view, &request.reference) {
+        page::cut(std::iter::once((service.id, (&service).into())))
     } else {
         page::cut(std::iter::once(message(reference::service(&view, &request.reference)?)))
     };
     Ok((pb::ListServicesResponse { services: page.items, next_page_token: page.next }, freshness))
+}
+
+/// A spec is kept while a revision or a task names it, also when its service is gone.
+fn as_it_was(view: &View, reference: &str) -> Option<Service> {
+    let (id, version) = reference.split_once('@')?;
+    let (id, spec_version) = (id.parse().ok()?, Version(version.parse().ok()?));
+    Some(Service { spec_version, ..Service::new(id, ServiceSpec::clone(view.spec(id, spec_version)?), Author::default()) })
 }
 
 /// A service with what only the leader counts.

@@ -17,7 +17,7 @@ fn each_network_is_named_once_and_aliases_are_names() {
     let of = |names: &[(u128, &[&str])]| refused(|spec| spec.task.networks = attached(names));
     assert_eq!(of(&[(5, &["db", "db-1"]), (6, &[])]), [] as [&str; 0]);
     assert_eq!(of(&[(5, &[]), (5, &[])]), ["task.networks[1].network"]);
-    assert_eq!(of(&[(5, &["db", "Db", "a.b"])]), ["task.networks[0].aliases[1]", "task.networks[0].aliases[2]"]);
+    assert_eq!(of(&[(5, &["Db.example", "-db", "a b"])]), ["task.networks[0].aliases[1]", "task.networks[0].aliases[2]"]);
     for network in [NetworkMode::Host, NetworkMode::None] {
         let fields = refused(|spec| {
             spec.task.network = network;

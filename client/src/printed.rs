@@ -10,7 +10,7 @@ const MARGIN_MS: u64 = 10_000;
 
 /// See the module.
 #[derive(Debug, Default)]
-pub(super) struct Printed {
+pub struct Printed {
     tasks: BTreeMap<String, Mark>,
     /// The newest line of all, in nanoseconds since the epoch.
     newest_ns: u64,
@@ -27,7 +27,7 @@ struct Mark {
 
 impl Printed {
     /// Takes a line in. Whether it is a new one.
-    pub(super) fn take(&mut self, line: &pb::LogLine) -> bool {
+    pub fn take(&mut self, line: &pb::LogLine) -> bool {
         let mark = self.tasks.entry(line.task.clone()).or_default();
         match mark.again {
             Some(_) if line.at_ns < mark.at_ns => return false,
@@ -44,7 +44,7 @@ impl Printed {
     }
 
     /// The stream broke: the request for what comes after `asked`, which began at `begun_ms`.
-    pub(super) fn go_on(&mut self, asked: &pb::LogsRequest, begun_ms: u64) -> pb::LogsRequest {
+    pub fn go_on(&mut self, asked: &pb::LogsRequest, begun_ms: u64) -> pb::LogsRequest {
         for mark in self.tasks.values_mut() {
             mark.again = Some(mark.lines);
         }

@@ -1,0 +1,124 @@
+//! The cluster as docker's swarm: its settings, its join tokens and its unlock key.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::Arc;
+
+use cluster_api::pb;
+use cluster_client::{Client, answer, request_id, rfc3339};
+use cluster_types::{Timestamp, limits};
+use http::StatusCode;
+use serde_json::{Value, json};
+
+use super::fields::{self, Fields};
+use super::memory::{self, Moment};
+use crate::endpoints::Access;
+use crate::engine::Engine;
+use crate::wire::{Answer, Call, Fault, reply};
+
+/// What docker calls every swarm.
+const NAME: &str = "default";
+/// Each role, and the parameter that asks for a new token of it.
+const ROTATIONS: [(pb::Role, &str); 2] = [(pb::Role::WorkerNode, "rotateWorkerToken"), (pb::Role::ManagerNode, "rotateManagerToken")];
+
+pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
+    let shows_tokens = call.access == Access::Full;
+    memory::answer(engine, format!("swarm {shows_tokens}"), |moment| async move {
+        let (mut swarm, tokens) = described(&moment).await?;
+        swarm["JoinTokens"] = if shows_tokens { tokens } else { json!({ "Worker": "", "Manager": "" }) };
+        Ok(reply::line(&swarm))
+    })
+    .await
+}
+
+/// The swarm, and its join tokens.
+pub(super) async fn described(moment: &Moment) -> Result<(Value, Value), Fault> {
+    let (client, cluster) = (&moment.client, &moment.cluster);
+    let (worker, manager) = (token(client, pb::Role::WorkerNode, false).await?, token(client, pb::Role::ManagerNode, false).await?);
+    // The managers tell no version of the cluster. This changes with all that can change, and is too short to say anything of a token.
+    let mut version = DefaultHasher::new();
+    (&worker, &manager, is_locking(cluster), cluster.incarnation).hash(&mut version);
+    let (pool, created) = (cluster.network.clone().unwrap_or_default(), rfc3339(Timestamp(cluster.created_ms)));
+    let swarm = json!({
+        "ID": cluster.id,
+        "Version": { "Index": version.finish() >> 33 },
+        "CreatedAt": created,
+        "UpdatedAt": created,
+        "Spec": {
+            "Name": cluster.name,
+            "Labels": {},
+            "Orchestration": { "TaskHistoryRetentionLimit": limits::TASK_HISTORY },
+            "Raft": {},
+            "Dispatcher": {},
+            "CAConfig": {},
+            "TaskDefaults": {},
+            "EncryptionConfig": { "AutoLockManagers": is_locking(cluster) },
+        },
+        "TLSInfo": {},
+        "RootRotationInProgress": false,
+        "DefaultAddrPool": [pool.pool],
+        "SubnetSize": pool.network_prefix,
+        "DataPathPort": pool.data_port,
+    });
+    Ok((swarm, json!({ "Worker": worker, "Manager": manager })))
+}
+
+fn is_locking(cluster: &pb::GetClusterResponse) -> bool {
+    cluster.encryption() == pb::Encryption::Autolock
+}
+
+async fn token(client: &Client, role: pb::Role, rotate: bool) -> Result<String, Fault> {
+    let request = pb::GetJoinTokenRequest { role: role.into(), rotate, request_id: request_id() };
+    Ok(answer(client.control().get_join_token(request)).await?.token)
+}
+
+/// Reads the spec of a swarm: whether its managers lock themselves. All else is the same for every cluster.
+pub(super) fn autolock(spec: &Fields<'_>) -> Option<bool> {
+    let orchestration = spec.at("Orchestration");
+    if orchestration.given("TaskHistoryRetentionLimit").is_some_and(|limit: Value| limit != limits::TASK_HISTORY) {
+        orchestration.refuse("TaskHistoryRetentionLimit", &format!("{} tasks are kept of each slot", limits::TASK_HISTORY));
+    }
+    spec.only("Raft", &[], "the managers choose their snapshots and timers; leave it out");
+    spec.only("Dispatcher", &[], "heartbeats follow the number of nodes; leave it out");
+    spec.only("CAConfig", &[], "the authority is the cluster's own and is not rotated, and each daemon says how long certificates last");
+    spec.only("TaskDefaults", &[], "give each service its log driver");
+    spec.at("EncryptionConfig").given("AutoLockManagers")
+}
+
+pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> Answer {
+    let (version, body) = (version(&call)?, call.json().await?);
+    let (client, moment) = (&engine.client, memory::now(engine).await?);
+    let wanted = fields::read_all(&body, |spec| {
+        spec.only("Name", &[NAME, &moment.cluster.name], "a cluster keeps its name");
+        autolock(spec)
+    })?;
+    if described(&moment).await?.0["Version"]["Index"] != version {
+        return Err(Fault::out_of_sequence());
+    }
+    if wanted.is_some_and(|wanted| wanted != is_locking(&moment.cluster)) {
+        answer(client.control().update_cluster(pb::UpdateClusterRequest { autolock: wanted, request_id: request_id() })).await?;
+    }
+    if call.flag("rotateManagerUnlockKey") {
+        key(client, true).await?;
+    }
+    for (role, parameter) in ROTATIONS {
+        if call.flag(parameter) {
+            token(client, role, true).await?;
+        }
+    }
+    reply::empty(StatusCode::OK)
+}
+
+/// The version of the object that an update was made from.
+pub(super) fn version(call: &Call) -> Result<u64, Fault> {
+    call.number("version")?.ok_or_else(|| Fault::bad("invalid version '': give the Version.Index that you have seen"))
+}
+
+pub(super) async fn unlock_key(engine: &Arc<Engine>, _: Call) -> Answer {
+    let has_one = is_locking(&memory::now(engine).await?.cluster);
+    let key = if has_one { key(&engine.client, false).await? } else { String::new() };
+    reply::json(&json!({ "UnlockKey": key }))
+}
+
+async fn key(client: &Client, rotate: bool) -> Result<String, Fault> {
+    Ok(answer(client.control().get_unlock_key(pb::GetUnlockKeyRequest { rotate, request_id: request_id() })).await?.unlock_key)
+}

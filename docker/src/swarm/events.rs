@@ -1,0 +1,158 @@
+//! The events of the cluster for any number of followers, who share one stream from the managers.
+//!
+//! A follower holds a place and nothing else. What was before he came, or went by while he did not read, he gets from the managers' chronicle.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use cluster_api::pb;
+use cluster_api::pb::events_request::Since;
+use cluster_client::{Client, Events, Failure, event_json};
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream};
+use serde_json::Value;
+use tokio::sync::Mutex;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::broadcast::{self, Receiver, WeakSender};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use crate::engine::Engine;
+use crate::wire::Fault;
+
+/// What docker has events of in a swarm.
+const TYPES: [&str; 5] = ["service", "node", "network", "secret", "config"];
+/// Events that wait for the slowest follower.
+const WAITING: usize = 1_024;
+/// How long a new follower waits for the managers. After that he is caught up when they are back.
+const OPENING: Duration = Duration::from_secs(3);
+const AGAIN: Duration = Duration::from_secs(1);
+
+/// The shared stream, while somebody follows.
+#[derive(Default)]
+pub(super) struct Hub(Mutex<Option<WeakSender<Told>>>);
+
+#[derive(Clone)]
+struct Told {
+    place: Option<pb::EventPlace>,
+    at_ms: u64,
+    json: Arc<Value>,
+}
+
+impl From<pb::Event> for Told {
+    fn from(event: pb::Event) -> Self {
+        Self { json: Arc::new(event_json(&event)), place: event.place, at_ms: event.at_ms }
+    }
+}
+
+/// Docker's JSON of what happens between two moments, in nanoseconds; nothing on a host that is no manager.
+pub(crate) async fn follow(engine: &Engine, since_ns: Option<u64>, until_ns: Option<u64>) -> BoxStream<'static, Arc<Value>> {
+    // Without a leader a manager tells what it has, and goes on when there is one.
+    let (client, now_ms) = (engine.client.showing(), now_ms());
+    let Some(live) = engine.swarm.events.subscribe(&client, now_ms).await else { return stream::empty().boxed() };
+    let is_behind = since_ns.is_some() || until_ns.is_some();
+    let since_ms = if is_behind { since_ns.unwrap_or_default() / 1_000_000 } else { now_ms };
+    let until_ms = until_ns.map(|until| until / 1_000_000);
+    let end = until_ms.and_then(|until| Instant::now().checked_add(Duration::from_millis(until.saturating_sub(now_ms))));
+    let follower = Follower { client, live, past: None, is_behind, since: Since::SinceMs(since_ms), end };
+    let all = stream::unfold(follower, |mut follower| async move { Some((follower.next().await?, follower)) });
+    let is_wanted = move |told: &Told| since_ns.is_none_or(|_| told.at_ms >= since_ms) && until_ms.is_none_or(|until| told.at_ms <= until);
+    all.map(stream::iter).flatten().filter_map(move |told| std::future::ready(is_wanted(&told).then_some(told.json))).boxed()
+}
+
+fn now_ms() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+}
+
+fn request(since: Option<Since>, past_only: bool) -> pb::EventsRequest {
+    let filter = Some(pb::EventFilter { types: TYPES.map(str::to_owned).into(), ..Default::default() });
+    pb::EventsRequest { since, until_ms: None, filter, past_only }
+}
+
+impl Hub {
+    async fn subscribe(&self, client: &Client, now_ms: u64) -> Option<Receiver<Told>> {
+        let mut shared = self.0.lock().await;
+        if let Some(sender) = shared.as_ref().and_then(WeakSender::upgrade) {
+            let follower = sender.subscribe();
+            // Alone he would be with a stream that is about to end.
+            if sender.receiver_count() > 1 {
+                return Some(follower);
+            }
+        }
+        let opened = match timeout(OPENING, Events::open(client, request(None, false))).await {
+            Ok(Err(failure)) if is_no_manager(&failure) => return None,
+            opened => opened.ok().and_then(Result::ok),
+        };
+        let (sender, follower) = broadcast::channel(WAITING);
+        *shared = Some(sender.downgrade());
+        let client = client.clone();
+        tokio::spawn(async move {
+            tokio::select! {
+                () = sender.closed() => {}
+                _ = pass_on(&client, opened, now_ms, &sender) => {}
+            }
+        });
+        Some(follower)
+    }
+}
+
+fn is_no_manager(failure: &Failure) -> bool {
+    Fault::from(failure.clone()).is_of_no_manager()
+}
+
+/// Until this host is no manager any more.
+async fn pass_on(client: &Client, mut opened: Option<Events>, since_ms: u64, followers: &broadcast::Sender<Told>) -> Option<()> {
+    while opened.is_none() {
+        sleep(AGAIN).await;
+        match Events::open(client, request(Some(Since::SinceMs(since_ms)), false)).await {
+            Err(failure) if is_no_manager(&failure) => return None,
+            tried => opened = tried.ok(),
+        }
+    }
+    let mut events = opened?;
+    loop {
+        events.next().await.ok()??.into_iter().for_each(|event| drop(followers.send(event.into())));
+    }
+}
+
+struct Follower {
+    client: Client,
+    live: Receiver<Told>,
+    /// His own stream, while he catches up.
+    past: Option<Box<Events>>,
+    is_behind: bool,
+    /// What he has not had yet.
+    since: Since,
+    end: Option<Instant>,
+}
+
+impl Follower {
+    /// Maybe some events; none at the end.
+    async fn next(&mut self) -> Option<Vec<Told>> {
+        let mut told = if self.is_behind { Box::pin(self.catch_up()).await? } else { self.listen().await? };
+        if let Since::After(had) = self.since {
+            told.retain(|told| told.place.is_none_or(|place| (place.index, place.event) > (had.index, had.event)));
+        }
+        self.since = told.iter().rev().find_map(|told| told.place).map_or(self.since, Since::After);
+        Some(told)
+    }
+
+    async fn catch_up(&mut self) -> Option<Vec<Told>> {
+        let mut past = match self.past.take() {
+            Some(past) => past,
+            None => Box::new(Events::open(&self.client, request(Some(self.since), true)).await.ok()?),
+        };
+        let events = past.next().await.ok()?;
+        self.is_behind = events.is_some();
+        self.past = self.is_behind.then_some(past);
+        Some(events.into_iter().flatten().map(Told::from).collect())
+    }
+
+    async fn listen(&mut self) -> Option<Vec<Told>> {
+        let heard = match self.end {
+            Some(end) => timeout_at(end, self.live.recv()).await.ok()?,
+            None => self.live.recv().await,
+        };
+        self.is_behind = matches!(heard, Err(RecvError::Lagged(_)));
+        (self.is_behind || heard.is_ok()).then(|| heard.into_iter().collect())
+    }
+}

@@ -1,0 +1,211 @@
+//! Reads a body as docker's daemon does, where the case of a key means nothing and a zero says nothing, and notes what was read.
+//!
+//! So whoever reads knows in the end what a client said that nobody took: it is never dropped in silence.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::wire::Fault;
+
+/// Most fields that a sentence names.
+const NAMED: usize = 12;
+
+/// An object within a body; one that is absent has no fields.
+pub(super) struct Fields<'a> {
+    value: &'a Value,
+    path: String,
+    notes: &'a RefCell<Notes>,
+}
+
+#[derive(Default)]
+struct Notes {
+    /// The addresses of the values that were read.
+    taken: BTreeSet<usize>,
+    idle: Vec<String>,
+    fault: Option<Fault>,
+}
+
+/// What was made of a body.
+pub(super) struct Read<T> {
+    pub(super) made: T,
+    /// Fields of docker's that are without effect here.
+    pub(super) idle: Vec<String>,
+    /// Fields that nobody asked for.
+    pub(super) unknown: Vec<String>,
+}
+
+/// Reads a body; fails with the first field that is wrong.
+pub(super) fn read<T>(body: &Value, make: impl FnOnce(&Fields<'_>) -> T) -> Result<Read<T>, Fault> {
+    let notes = RefCell::default();
+    let made = make(&Fields { value: body, path: String::new(), notes: &notes });
+    let Notes { taken, idle, fault } = notes.into_inner();
+    let mut unknown = Vec::new();
+    unread(body, "", &taken, &mut unknown);
+    fault.map_or(Ok(Read { made, idle, unknown }), Err)
+}
+
+/// The same for a call whose answer has no warnings: what was not read is refused.
+pub(super) fn read_all<T>(body: &Value, make: impl FnOnce(&Fields<'_>) -> T) -> Result<T, Fault> {
+    let Read { made, unknown, .. } = read(body, make)?;
+    if unknown.is_empty() { Ok(made) } else { Err(Fault::refused(format!("not supported here: {}; leave it out", named(&unknown)))) }
+}
+
+/// Fields in a sentence.
+pub(super) fn named(fields: &[String]) -> String {
+    let more = if fields.len() > NAMED { " and more" } else { "" };
+    fields[..fields.len().min(NAMED)].join(", ") + more
+}
+
+/// Whether Go reads it as it reads a field that is absent.
+pub(super) fn is_zero(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(is) => !is,
+        Value::Number(number) => number.as_f64() == Some(0.0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.values().all(is_zero),
+    }
+}
+
+fn unread(value: &Value, path: &str, taken: &BTreeSet<usize>, found: &mut Vec<String>) {
+    if found.len() > NAMED || taken.contains(&address(value)) {
+        return;
+    }
+    match value {
+        Value::Object(fields) => fields.iter().for_each(|(key, value)| unread(value, &below(path, key), taken, found)),
+        Value::Array(items) => items.iter().enumerate().for_each(|(at, item)| unread(item, &format!("{path}[{at}]"), taken, found)),
+        _ => found.extend((!is_zero(value)).then(|| path.to_owned())),
+    }
+}
+
+fn address(value: &Value) -> usize {
+    std::ptr::from_ref(value).addr()
+}
+
+fn below(path: &str, key: &str) -> String {
+    if path.is_empty() { format!("{key:.64}") } else { format!("{path}.{key:.64}") }
+}
+
+impl<'a> Fields<'a> {
+    /// The object at a key.
+    pub(super) fn at(&self, key: &str) -> Fields<'a> {
+        if !self.value.is_object() && self.is_there() {
+            self.note(Fault::bad(format!(
+                "invalid JSON: {} must be an object",
+                if self.path.is_empty() { "the body" } else { &self.path }
+            )));
+        }
+        let mut found = self.value.as_object().into_iter().flatten().filter(|(has, _)| has.eq_ignore_ascii_case(key));
+        let value = found.next().map_or(&Value::Null, |(_, value)| value);
+        if found.next().is_some() {
+            self.wrong(key, "is given twice");
+        }
+        Fields { value, path: below(&self.path, key), notes: self.notes }
+    }
+
+    /// Whether it was given, be it empty.
+    pub(super) fn is_there(&self) -> bool {
+        !self.value.is_null()
+    }
+
+    /// The objects of a list.
+    pub(super) fn each(&self, key: &str) -> impl Iterator<Item = Fields<'a>> + use<'a> {
+        let Fields { value, path, notes } = self.at(key);
+        if !value.is_array() && !value.is_null() {
+            self.wrong(key, "must be a list");
+        }
+        value.as_array().into_iter().flatten().enumerate().map(move |(at, value)| Fields { value, path: format!("{path}[{at}]"), notes })
+    }
+
+    /// A field that was given, be it zero.
+    pub(super) fn given<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
+        let value = Some(self.at(key).value).filter(|value| !value.is_null())?;
+        self.notes.borrow_mut().taken.insert(address(value));
+        self.sound(key, T::deserialize(value))
+    }
+
+    /// A field that says something.
+    pub(super) fn said<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
+        if is_zero(self.at(key).value) { None } else { self.given(key) }
+    }
+
+    /// A field, or its zero.
+    pub(super) fn get<T: DeserializeOwned + Default>(&self, key: &str) -> T {
+        self.given(key).unwrap_or_default()
+    }
+
+    /// Nanoseconds, up to the next millisecond: the managers keep no less.
+    pub(super) fn duration(&self, key: &str) -> Option<Duration> {
+        self.given(key).map(|nanoseconds: u64| Duration::from_millis(nanoseconds.div_ceil(1_000_000)))
+    }
+
+    /// Texts in a syntax of their own.
+    pub(super) fn parsed<T, E: Display>(&self, key: &str, parse: impl Fn(&str) -> Result<T, E>) -> Vec<T> {
+        self.get::<Vec<String>>(key).iter().filter_map(|text| self.sound(key, parse(text))).collect()
+    }
+
+    /// What was made of a field, unless that failed.
+    pub(super) fn sound<T>(&self, key: &str, made: Result<T, impl Display>) -> Option<T> {
+        made.map_err(|why| self.wrong(key, why)).ok()
+    }
+
+    /// A field of docker's that is without effect here, unless it says one of the things that are so anyway.
+    pub(super) fn idle<T: DeserializeOwned>(&self, key: &str, usual: &[&str]) {
+        let Fields { value, path, .. } = self.at(key);
+        if self.said::<T>(key).is_some() && !value.as_str().is_some_and(|word| usual.contains(&word)) {
+            self.notes.borrow_mut().idle.push(path);
+        }
+    }
+
+    /// Refuses a field unless it says nothing, or one of the things that are so anyway.
+    pub(super) fn only(&self, key: &str, usual: &[&str], instead: &str) {
+        if self.said::<Value>(key).is_some_and(|value| !value.as_str().is_some_and(|word| usual.contains(&word))) {
+            self.refuse(key, instead);
+        }
+    }
+
+    /// Docker can do what a field asks for, and we cannot.
+    pub(super) fn refuse(&self, key: &str, instead: &str) {
+        self.note(Fault::refused(format!("{} is not supported as it is given: {instead}", below(&self.path, key))));
+    }
+
+    /// A field makes no sense.
+    pub(super) fn wrong(&self, key: &str, why: impl Display) {
+        self.note(Fault::bad(format!("invalid {}: {:.300}", below(&self.path, key), why.to_string())));
+    }
+
+    fn note(&self, fault: Fault) {
+        self.notes.borrow_mut().fault.get_or_insert(fault);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn what_nobody_read_is_named_unless_it_says_nothing() {
+        let body = json!({ "name": "web", "Ports": [{ "Port": 1, "Odd": 2 }], "Zero": { "A": 0, "B": null }, "Score": 5 });
+        let read = read(&body, |body| {
+            body.idle::<i64>("Score", &[]);
+            (body.get::<String>("Name"), body.each("Ports").map(|port| port.get("Port")).sum::<u16>())
+        });
+        let Read { made, idle, unknown } = read.unwrap();
+        assert_eq!((made, idle, unknown), (("web".to_owned(), 1), vec!["Score".to_owned()], vec!["Ports[0].Odd".to_owned()]));
+    }
+
+    #[test]
+    fn what_has_another_shape_is_wrong() {
+        for body in [json!([]), json!({ "A": 1 }), json!({ "A": { "B": -1 } }), json!({ "A": {}, "a": {} })] {
+            assert_eq!(read_all(&body, |body| body.at("A").get::<u64>("B")).unwrap_err().status, 400, "{body}");
+        }
+    }
+}

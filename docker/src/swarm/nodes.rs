@@ -1,0 +1,88 @@
+//! Nodes: list, inspect, update, remove.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cluster_api::pb;
+use cluster_client::{NodeView, answer, request_id};
+use cluster_types::{Availability, Role};
+use http::StatusCode;
+use serde_json::{Value, json};
+
+use super::standing::without_port;
+use super::{cluster, fields, memory};
+use crate::engine::Engine;
+use crate::wire::{Answer, Call, Fault, Filters, reply};
+
+/// The label that keeps the name which docker has for a node beside its host's.
+const NAME: &str = "cluster.docker.name";
+
+pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
+    memory::answer(engine, format!("nodes {}", call.text("filters")), |moment| async move {
+        let filters = call.filters(&["id", "name", "label", "node.label", "role", "membership"])?;
+        let nodes: Vec<NodeView> = moment.client.all().await?;
+        Ok(memory::list(nodes.iter().filter(|view| fits(view, &filters)).map(shown)))
+    })
+    .await
+}
+
+/// `label` means those of docker's engine, and hosts have none.
+fn fits(view: &NodeView, filters: &Filters) -> bool {
+    filters.allows("id", |id| view.node.id.to_string().starts_with(id))
+        && filters.allows("name", |name| view.name().starts_with(name))
+        && filters.allows("role", |role| role.eq_ignore_ascii_case(view.node.spec.role.word()))
+        && filters.allows("membership", |membership| membership.eq_ignore_ascii_case("accepted"))
+        && filters.has_all("node.label", &view.node.spec.labels)
+        && filters.values("label").is_empty()
+}
+
+pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
+    memory::answer(engine, format!("node {}", call.object), |moment| async move {
+        Ok(reply::line(&shown(&memory::one(&moment.client, &call.object).await?)))
+    })
+    .await
+}
+
+fn shown(view: &NodeView) -> Value {
+    let (mut node, spec) = (view.inspect(), &view.node.spec);
+    let mut labels = spec.labels.clone();
+    let name = labels.remove(NAME);
+    node["Spec"] = json!({ "Labels": labels, "Role": spec.role, "Availability": spec.availability });
+    if let Some(name) = name {
+        node["Spec"]["Name"] = json!(name);
+    }
+    node["Status"]["Addr"] = json!(without_port(&view.node.status.address));
+    node
+}
+
+pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> Answer {
+    let expect = cluster::version(&call)?;
+    let (labels_set, role, availability) = fields::read_all(&call.json().await?, |spec| {
+        let mut labels: BTreeMap<String, String> = spec.get("Labels");
+        labels.extend(spec.said("Name").map(|name| (NAME.to_owned(), name)));
+        (labels, spec.said::<Role>("Role"), spec.said::<Availability>("Availability"))
+    })?;
+    let node = memory::one::<NodeView>(&engine.client, &call.object).await?.node;
+    if node.meta.version.0 != expect {
+        return Err(Fault::out_of_sequence());
+    }
+    let request = pb::UpdateNodeRequest {
+        reference: node.id.to_string(),
+        expect,
+        role: role.map(|role| pb::Role::from(role).into()),
+        availability: availability.map(|availability| pb::Availability::from(availability).into()),
+        labels_removed: node.spec.labels.into_keys().collect(),
+        labels_set: labels_set.into_iter().collect(),
+        request_id: request_id(),
+        drain: None,
+    };
+    answer(engine.client.control().update_node(request)).await?;
+    reply::empty(StatusCode::OK)
+}
+
+pub(super) async fn remove(engine: &Arc<Engine>, call: Call) -> Answer {
+    let node = memory::one::<NodeView>(&engine.client, &call.object).await?.node;
+    let request = pb::RemoveNodeRequest { reference: node.id.to_string(), force: call.flag("force"), request_id: request_id() };
+    answer(engine.client.control().remove_node(request)).await?;
+    reply::empty(StatusCode::OK)
+}

@@ -1,0 +1,101 @@
+//! Reads the container of a task template.
+
+use std::collections::BTreeSet;
+
+use cluster_client::spec::value;
+use cluster_types::{ContainerSpec, Guard, HealthSpec, HealthTest, Isolation, LogDriver, Logging, Ulimit, ValueKind};
+
+use super::mounts;
+use crate::swarm::fields::Fields;
+
+pub(super) fn read(spec: &Fields<'_>, log: &Fields<'_>) -> ContainerSpec {
+    spec.only("Isolation", &["default"], "that is for Windows");
+    spec.idle::<i64>("OomScoreAdj", &[]);
+    let (usual, dns, privileges) = (ContainerSpec::default(), spec.at("DNSConfig"), spec.at("Privileges"));
+    let secrets = spec.each("Secrets").map(|secret| mounts::value(ValueKind::Secret, &secret));
+    ContainerSpec {
+        image: spec.get("Image"),
+        command: spec.said("Command"),
+        args: spec.get("Args"),
+        env: spec.get("Env"),
+        dir: spec.said("Dir"),
+        user: spec.said("User"),
+        groups: spec.get("Groups"),
+        hostname: spec.said("Hostname"),
+        labels: spec.get("Labels"),
+        mounts: spec.each("Mounts").map(|mount| mounts::mount(&mount)).collect(),
+        hosts: spec.parsed("Hosts", hosts).concat(),
+        dns: dns.get("Nameservers"),
+        dns_search: dns.get("Search"),
+        dns_options: dns.get("Options"),
+        init: spec.given("Init").unwrap_or(usual.init),
+        read_only: spec.get("ReadOnly"),
+        no_new_privileges: privileges.get("NoNewPrivileges"),
+        cap_add: spec.parsed("CapabilityAdd", value::capability),
+        cap_drop: spec.parsed("CapabilityDrop", value::capability),
+        ulimits: spec.each("Ulimits").map(|limit| ulimit(&limit)).collect(),
+        sysctls: spec.get("Sysctls"),
+        stop_signal: spec.said("StopSignal"),
+        stop_grace: spec.duration("StopGracePeriod").unwrap_or(usual.stop_grace),
+        health: health(&spec.at("Healthcheck")),
+        tty: spec.get("TTY"),
+        interactive: spec.get("OpenStdin"),
+        values: secrets.chain(spec.each("Configs").map(|config| mounts::value(ValueKind::Config, &config))).collect(),
+        isolation: Isolation { without: unguarded(&privileges), ..Isolation::default() },
+        logging: logging(log),
+        ..usual
+    }
+}
+
+/// A line of `/etc/hosts` has an address and any number of names.
+fn hosts(line: &str) -> Result<Vec<String>, String> {
+    match line.split_whitespace().collect::<Vec<_>>().as_slice() {
+        [address, names @ ..] if !names.is_empty() => Ok(names.iter().map(|name| format!("{name}:{address}")).collect()),
+        _ => Err(format!("`{line}` is not an address with names")),
+    }
+}
+
+/// Docker writes "unlimited" as -1.
+fn ulimit(limit: &Fields<'_>) -> Ulimit {
+    let number = |key| u64::try_from(limit.get::<i64>(key)).unwrap_or(u64::MAX);
+    Ulimit { name: limit.get("Name"), soft: number("Soft"), hard: number("Hard") }
+}
+
+fn health(check: &Fields<'_>) -> HealthSpec {
+    let test = match check.get::<Vec<String>>("Test").split_first().map(|(kind, rest)| (kind.as_str(), rest)) {
+        None => HealthTest::Inherit,
+        Some(("NONE", _)) => HealthTest::None,
+        Some(("CMD", command)) => HealthTest::Cmd(command.to_vec()),
+        Some(("CMD-SHELL", line)) => HealthTest::CmdShell(line.join(" ")),
+        Some(_) => {
+            check.wrong("Test", "must begin with NONE, CMD or CMD-SHELL");
+            HealthTest::Inherit
+        }
+    };
+    let time = |key| check.duration(key).filter(|time| !time.is_zero());
+    HealthSpec {
+        test,
+        interval: time("Interval"),
+        timeout: time("Timeout"),
+        retries: check.said("Retries"),
+        start_period: time("StartPeriod"),
+        start_interval: time("StartInterval"),
+    }
+}
+
+/// Neither AppArmor nor SELinux hold containers here: to be without them is to be as all are.
+fn unguarded(privileges: &Fields<'_>) -> BTreeSet<Guard> {
+    privileges.only("CredentialSpec", &[], "that is for Windows");
+    privileges.at("AppArmor").idle::<String>("Mode", &["disabled"]);
+    let (selinux, seccomp) = (privileges.at("SELinuxContext"), privileges.at("Seccomp"));
+    selinux.get::<bool>("Disable");
+    ["User", "Role", "Type", "Level"].iter().for_each(|key| selinux.idle::<String>(key, &[]));
+    seccomp.only("Mode", &["default", "unconfined"], "there is one filter of system calls: use default or unconfined");
+    (seccomp.get::<String>("Mode") == "unconfined").then_some(Guard::Seccomp).into_iter().collect()
+}
+
+fn logging(log: &Fields<'_>) -> Logging {
+    let drivers = LogDriver::ALL.map(LogDriver::word);
+    log.only("Name", &drivers, &format!("use one of {}", drivers.join(", ")));
+    Logging { driver: LogDriver::named(&log.get::<String>("Name")).unwrap_or_default(), options: log.get("Options") }
+}

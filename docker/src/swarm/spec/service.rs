@@ -1,0 +1,164 @@
+//! Reads a service and its task template, all but the container.
+
+use std::collections::BTreeMap;
+
+use cluster_client::NetworkView;
+use cluster_types::{
+    EndpointSpec, Limits, NetworkAttachment, NetworkId, NetworkMode, Placement, Platform, PublishedPort, Ratio, Reservation, RestartPolicy,
+    ServiceMode, ServiceSpec, TaskSpec, UpdateConfig, limits,
+};
+
+use super::{container, kept};
+use crate::swarm::fields::Fields;
+
+pub(super) fn read(spec: &Fields<'_>, networks: &[NetworkView]) -> ServiceSpec {
+    let (template, endpoint) = (spec.at("TaskTemplate"), spec.at("EndpointSpec"));
+    let mut labels: BTreeMap<String, String> = spec.get("Labels");
+    labels.remove(kept::LABEL);
+    let mut task = task(&template);
+    // Old clients name the networks beside the template.
+    let has_networks = template.each("Networks").next().is_some();
+    if has_networks {
+        spec.given::<Vec<serde_json::Value>>("Networks");
+    }
+    if has_networks { &template } else { spec }.each("Networks").for_each(|attachment| attach(&mut task, &attachment, networks));
+    ServiceSpec {
+        name: spec.get("Name"),
+        labels,
+        task,
+        mode: mode(spec),
+        update: update(&spec.at("UpdateConfig")),
+        rollback: update(&spec.at("RollbackConfig")),
+        ports: endpoint.each("Ports").map(|port| published(&port)).collect(),
+        endpoint: EndpointSpec { mode: endpoint.said("Mode").unwrap_or_default(), ..EndpointSpec::default() },
+        ..ServiceSpec::default()
+    }
+}
+
+fn mode(spec: &Fields<'_>) -> ServiceMode {
+    let modes = ["Replicated", "Global", "ReplicatedJob", "GlobalJob"].map(|key| spec.at("Mode").at(key));
+    let max_concurrent = modes[2].given("MaxConcurrent").unwrap_or(1);
+    match modes.each_ref().map(Fields::is_there) {
+        [_, false, false, false] => ServiceMode::Replicated { replicas: modes[0].given("Replicas").unwrap_or(1) },
+        [false, true, false, false] => ServiceMode::Global,
+        [false, false, true, false] => {
+            ServiceMode::ReplicatedJob { max_concurrent, total: modes[2].given("TotalCompletions").unwrap_or(max_concurrent) }
+        }
+        [false, false, false, true] => ServiceMode::GlobalJob,
+        _ => {
+            spec.wrong("Mode", "must specify only one service mode");
+            ServiceMode::Global
+        }
+    }
+}
+
+fn update(config: &Fields<'_>) -> UpdateConfig {
+    let usual = UpdateConfig::default();
+    let share = config.get::<f64>("MaxFailureRatio");
+    if !(0.0..=1.0).contains(&share) {
+        config.wrong("MaxFailureRatio", "is no share: use 0 to 1");
+    }
+    #[expect(clippy::cast_possible_truncation, reason = "between 0 and 1000, or refused")]
+    let max_failure_ratio = Ratio((share * 1_000.0).round() as u32);
+    UpdateConfig {
+        parallelism: if config.is_there() { config.get("Parallelism") } else { usual.parallelism },
+        delay: config.duration("Delay").unwrap_or_default(),
+        order: config.said("Order").unwrap_or_default(),
+        monitor: config.duration("Monitor").filter(|monitor| !monitor.is_zero()).unwrap_or(usual.monitor),
+        failure_action: config.said("FailureAction").unwrap_or_default(),
+        max_failure_ratio,
+        ..usual
+    }
+}
+
+fn published(port: &Fields<'_>) -> PublishedPort {
+    if port.get::<String>("Protocol") == "sctp" {
+        port.refuse("Protocol", "use tcp or udp");
+    }
+    // It is for people alone.
+    port.get::<String>("Name");
+    PublishedPort {
+        target: port.get("TargetPort"),
+        published: port.get("PublishedPort"),
+        protocol: port.said("Protocol").unwrap_or_default(),
+        mode: port.said("PublishMode").unwrap_or_default(),
+        address: None,
+    }
+}
+
+fn task(template: &Fields<'_>) -> TaskSpec {
+    template.only("Runtime", &["container"], "tasks are containers; there are no plugins");
+    let resources = template.at("Resources");
+    ["SwapBytes", "MemorySwappiness"].iter().for_each(|key| resources.idle::<i64>(key, &[]));
+    let (most, least) = (resources.at("Limits"), resources.at("Reservations"));
+    let need = |need: Fields<'_>| {
+        need.only("NamedResourceSpec", &[], "ask for a number of a kind");
+        (need.at("DiscreteResourceSpec").get("Kind"), need.at("DiscreteResourceSpec").get("Value"))
+    };
+    TaskSpec {
+        container: container::read(&template.at("ContainerSpec"), &template.at("LogDriver")),
+        reservation: Reservation { nano_cpus: least.get("NanoCPUs"), memory: least.get("MemoryBytes") },
+        limits: Limits {
+            nano_cpus: most.get("NanoCPUs"),
+            memory: most.get("MemoryBytes"),
+            pids: u64::try_from(most.get::<i64>("Pids")).unwrap_or(limits::PIDS_MAX),
+        },
+        restart: restart(&template.at("RestartPolicy")),
+        placement: placement(&template.at("Placement")),
+        force_update: template.get("ForceUpdate"),
+        generic: least.each("GenericResources").map(need).collect(),
+        ..TaskSpec::default()
+    }
+}
+
+fn restart(policy: &Fields<'_>) -> RestartPolicy {
+    let usual = RestartPolicy::default();
+    let delay = policy.duration("Delay").unwrap_or(usual.delay);
+    RestartPolicy {
+        condition: policy.said("Condition").unwrap_or_default(),
+        delay,
+        max_delay: usual.max_delay.max(delay),
+        max_attempts: policy.get("MaxAttempts"),
+        window: policy.duration("Window").unwrap_or_default(),
+    }
+}
+
+fn placement(placement: &Fields<'_>) -> Placement {
+    // Clients send all that an image is made for: variants of one processor again and again.
+    let mut platforms = Vec::new();
+    for platform in placement.each("Platforms").map(|platform| Platform { os: platform.get("OS"), arch: platform.get("Architecture") }) {
+        if platform != Platform::default() && platforms.len() <= limits::PLACEMENT_TERMS && !platforms.contains(&platform) {
+            platforms.push(platform);
+        }
+    }
+    Placement {
+        constraints: placement.parsed("Constraints", str::parse),
+        max_per_node: placement.get("MaxReplicas"),
+        preferences: placement.each("Preferences").map(|preference| preference.at("Spread").get("SpreadDescriptor")).collect(),
+        platforms,
+        ..Placement::default()
+    }
+}
+
+fn attach(task: &mut TaskSpec, attachment: &Fields<'_>, networks: &[NetworkView]) {
+    attachment.idle::<BTreeMap<String, String>>("DriverOpts", &[]);
+    let target: String = attachment.get("Target");
+    task.network = match (target.as_str(), target.strip_prefix("service:")) {
+        (_, Some(service)) => NetworkMode::Service(service.to_owned()),
+        ("host", _) => NetworkMode::Host,
+        ("none", _) => NetworkMode::None,
+        _ => {
+            let found = find(&target, networks).ok_or_else(|| format!("network {target} not found among those of the swarm"));
+            let (network, aliases) = (attachment.sound("Target", found), attachment.get("Aliases"));
+            return task.networks.extend(network.map(|network| NetworkAttachment { network, aliases, address: None }));
+        }
+    };
+    attachment.idle::<Vec<String>>("Aliases", &[]);
+}
+
+/// By its name, its id, or the beginning of that.
+fn find(target: &str, networks: &[NetworkView]) -> Option<NetworkId> {
+    let by_name = networks.iter().find(|view| view.name() == target).map(|view| view.network.id);
+    let mut alike = networks.iter().map(|view| view.network.id).filter(|id| !target.is_empty() && id.to_string().starts_with(target));
+    by_name.or_else(|| target.parse().ok()).or_else(|| alike.next().filter(|_| alike.next().is_none()))
+}

@@ -1,0 +1,118 @@
+//! A spec goes to a client and comes back.
+
+use std::time::Duration;
+
+use cluster_types::{
+    Dependency, Guard, HealthSpec, Mount, MountKind, NamedId, NetworkAttachment, NetworkId, NodeLoss, PublishMode, PublishedPort, Ranking,
+    Schedule, ServiceMode, Shared, ValueKind, ValueMount, VolumeMount,
+};
+
+use super::*;
+
+/// With all that docker has no word for.
+fn native() -> ServiceSpec {
+    let mut spec = ServiceSpec { name: "web".into(), routes: vec!["https://shop.example".parse().unwrap()], ..ServiceSpec::default() };
+    spec.depends_on = vec![Dependency { service: "db".into(), condition: Default::default() }];
+    spec.schedule = Some(Schedule { cron: "0 3 * * *".into(), time_zone: "UTC".into(), overlap: Default::default() });
+    let address = Some([127, 0, 0, 1].into());
+    spec.ports = vec![PublishedPort { target: 80, published: 80, protocol: Default::default(), mode: PublishMode::Host, address }];
+    (spec.update.progress_deadline, spec.update.monitor) = (Duration::from_secs(7), Duration::ZERO);
+    let task = &mut spec.task;
+    task.networks = vec![NetworkAttachment { network: NetworkId::from_bits(9), aliases: vec!["www".into()], address }];
+    (task.on_node_lost, task.restart.max_delay, task.placement.ranking) = (NodeLoss::Keep, Duration::from_secs(9), Ranking::Binpack);
+    task.placement.affinities = vec!["service==db".parse().unwrap()];
+    let container = &mut task.container;
+    (container.image, container.command, container.domain) = ("web".into(), Some(Vec::new()), Some("example".into()));
+    (container.readiness, container.isolation.privileged) = (Some(HealthSpec::default()), true);
+    (container.isolation.shares, container.isolation.without) = ([Shared::Pid].into(), [Guard::Seccomp, Guard::Paths].into());
+    container.mounts = vec![Mount { kind: MountKind::Volume(VolumeMount::default()), target: "/data".into(), read_only: false }];
+    let value = |kind, id, target| ValueMount { object: NamedId::from_bits(id), number: 3, ..ValueMount::newest(kind, "v", target) };
+    container.values = vec![value(ValueKind::Secret, 1, "key"), ValueMount { fills: true, ..value(ValueKind::Config, 2, "/data") }];
+    spec
+}
+
+fn shown(spec: &ServiceSpec) -> Value {
+    Written::new(Arc::new(spec.clone())).shown(false)
+}
+
+fn updated(spec: &ServiceSpec, edit: impl FnOnce(&mut Value)) -> ServiceSpec {
+    let mut json = shown(spec);
+    edit(&mut json);
+    let (spec, warnings) = read(&json, Some(spec), &[]).unwrap();
+    assert!(warnings.iter().all(|warning| warning.starts_with("kept")), "{warnings:?}");
+    spec
+}
+
+fn of_docker() -> Value {
+    json!({
+        "Name": "web",
+        "Labels": {},
+        "Mode": { "replicated": { "Replicas": 2 } },
+        "UpdateConfig": { "Parallelism": 2, "Delay": 5, "MaxFailureRatio": 0.4 },
+        "TaskTemplate": {
+            "Placement": { "Constraints": ["node.role==manager"] },
+            "Networks": [{ "Target": "host", "DriverOpts": { "a/b": "c" } }],
+            "ContainerSpec": { "Image": "web", "OomScoreAdj": 5, "CapabilityAdd": ["CAP_SYSLOG"], "Hosts": ["10.0.0.1 a b"], "Novel": 1 },
+        },
+    })
+}
+
+#[test]
+fn scaling_changes_the_number_alone() {
+    for spec in [native(), read(&of_docker(), None, &[]).unwrap().0] {
+        let scaled = updated(&spec, |json| json["Mode"]["Replicated"]["Replicas"] = json!(5));
+        assert_eq!(scaled, ServiceSpec { mode: ServiceMode::Replicated { replicas: 5 }, ..spec });
+    }
+}
+
+#[test]
+fn another_image_and_port_lose_nothing_of_ours() {
+    let mut expected = native();
+    (expected.task.container.image, expected.ports[0].published) = ("web:2".into(), 81);
+    let edit = |json: &mut Value| {
+        json["TaskTemplate"]["ContainerSpec"]["Image"] = json!("web:2");
+        json["EndpointSpec"]["Ports"][0]["PublishedPort"] = json!(81);
+    };
+    assert_eq!(updated(&native(), edit), expected);
+}
+
+#[test]
+fn a_client_gets_its_own_words_back_and_is_told_what_has_no_effect() {
+    let (spec, warnings) = read(&of_docker(), None, &[]).unwrap();
+    let (given, back) = (of_docker(), shown(&spec));
+    for path in ["Placement", "Networks", "ContainerSpec/OomScoreAdj", "ContainerSpec/CapabilityAdd", "ContainerSpec/Hosts"] {
+        assert_eq!(back["TaskTemplate"].pointer(&format!("/{path}")), given["TaskTemplate"].pointer(&format!("/{path}")), "{path}");
+    }
+    assert_eq!((&back["UpdateConfig"]["Delay"], &back["Labels"]), (&json!(5), &json!({})));
+    let idle = "kept, but without effect here: TaskTemplate.ContainerSpec.OomScoreAdj, TaskTemplate.Networks[0].DriverOpts";
+    assert_eq!(warnings, [idle, "not known here, and left out: TaskTemplate.ContainerSpec.Novel"]);
+}
+
+#[test]
+fn a_label_cannot_show_another_spec_than_there_is() {
+    let root = json!([{ "Type": "bind", "Source": "/", "Target": "/host" }]);
+    for (key, value) in [("Mounts", &root), ("mounts", &root), ("Mount\u{17f}", &root), ("OomScoreAdj", &json!("x")), ("Image/x", &root)] {
+        let mut spec = native();
+        spec.labels.insert(kept::LABEL.into(), json!({ format!("/TaskTemplate/ContainerSpec/{key}"): value }).to_string());
+        assert_eq!(shown(&spec), shown(&native()), "{key}");
+    }
+}
+
+#[test]
+fn a_label_sets_what_is_ours_until_it_is_removed() {
+    let labels = json!({ "cluster.route": "http://a.example; http://b.example", "cluster.depends-on": "db:healthy" });
+    let spec = updated(&native(), |json| json["Labels"] = labels);
+    assert_eq!((spec.routes.len(), spec.depends_on[0].condition), (2, cluster_types::Condition::Healthy));
+    let spec = updated(&spec, |json| json["Labels"] = json!({}));
+    assert!(spec.routes.is_empty() && spec.depends_on.is_empty() && spec.schedule.is_some());
+    assert_eq!(read(&json!({ "Labels": { "cluster.overlap": "replace" } }), None, &[]).unwrap_err().status, 400);
+}
+
+#[test]
+fn what_would_run_otherwise_than_asked_is_refused() {
+    let mounts = [json!({ "Type": "npipe" }), json!({ "Type": "volume", "VolumeOptions": { "Subpath": "a" } })];
+    let containers = mounts.map(|mount| json!({ "ContainerSpec": { "Mounts": [mount] } }));
+    for template in containers.into_iter().chain([json!({ "Runtime": "plugin" }), json!({ "LogDriver": { "Name": "splunk" } })]) {
+        assert_eq!(read(&json!({ "TaskTemplate": template }), None, &[]).unwrap_err().status, 501, "{template}");
+    }
+}
