@@ -10,6 +10,7 @@ mod membership;
 mod memory;
 pub(crate) mod networks;
 mod nodes;
+mod removal;
 mod services;
 mod spec;
 mod standing;

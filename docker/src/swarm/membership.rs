@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::{DEFAULT_PORT, pb};
-use cluster_client::{answer, outcome, request_id};
-use cluster_types::{Availability, JoinToken, Role};
+use cluster_client::{NodeView, answer, outcome, request_id};
+use cluster_types::{Availability, JoinToken, NodeState, Role};
 use http::StatusCode;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use super::cluster;
 use super::fields::{self, Fields};
 use super::standing::{Standing, without_port};
+use super::{cluster, memory};
 use crate::engine::Engine;
 use crate::wire::{Answer, Call, Fault, reply};
 
@@ -27,6 +27,8 @@ const DOCKER_PORT: &str = ":2377";
 /// How long a daemon that was freed may take to start as a whole, and how often it is asked.
 const START: Duration = Duration::from_secs(30);
 const AGAIN: Duration = Duration::from_millis(100);
+/// How long the first node is given to be ready.
+const READY: Duration = Duration::from_secs(5);
 
 pub(super) async fn init(engine: &Arc<Engine>, mut call: Call) -> Answer {
     let read = |body: &Fields<'_>| (first(body), body.get::<bool>("ForceNewCluster"), body.said("Availability"));
@@ -38,7 +40,21 @@ pub(super) async fn init(engine: &Arc<Engine>, mut call: Call) -> Answer {
         Standing::Manager(_) | Standing::Worker(_) => return Err(unavailable(MEMBER)),
     };
     make_available(engine, &node, availability).await?;
+    // The swarm is there, whatever comes of this.
+    drop(timeout(READY, ready(engine, &node)).await);
     reply::json(&json!(node))
+}
+
+/// Clients go on with the new node at once, and its version must hold then: until its agent has said all, it changes by itself.
+async fn ready(engine: &Engine, node: &str) -> Result<(), Fault> {
+    let mut seen = None;
+    loop {
+        let node = memory::one::<NodeView>(&engine.client, node).await?.node;
+        if seen.replace(node.meta.version) == Some(node.meta.version) && node.status.state == NodeState::Ready {
+            return Ok(());
+        }
+        sleep(AGAIN).await;
+    }
 }
 
 fn first(body: &Fields<'_>) -> pb::InitRequest {

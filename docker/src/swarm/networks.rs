@@ -2,11 +2,11 @@
 
 use cluster_api::pb;
 use cluster_client::{NETWORK_DRIVER, NETWORK_SCOPE, NetworkView, NodeView, answer, request_id};
-use cluster_types::NetworkSpec;
+use cluster_types::{DEFAULT_NETWORK, NetworkSpec};
 use serde_json::{Value, json};
 
 use super::fields::{self, Fields};
-use super::memory;
+use super::{memory, removal};
 use crate::engine::Engine;
 use crate::wire::Fault;
 
@@ -79,6 +79,8 @@ fn spec(body: &Fields<'_>) -> NetworkSpec {
 
 /// Removes one that no service uses.
 pub(crate) async fn remove(engine: &Engine, id: &str) -> Result<(), Fault> {
-    let request = pb::RemoveNetworkRequest { reference: id.to_owned(), request_id: request_id() };
-    Ok(answer(engine.client.control().remove_network(request)).await.map(drop)?)
+    let NetworkView { network, services, .. } = memory::one(&engine.client, id).await?;
+    let request = || pb::RemoveNetworkRequest { reference: network.id.to_string(), request_id: request_id() };
+    let is_used = !services.is_empty() || network.id == DEFAULT_NETWORK;
+    removal::when_free(is_used, || async { answer(engine.client.control().remove_network(request())).await }).await
 }

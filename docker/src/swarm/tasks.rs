@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cluster_api::pb;
 use cluster_client::{Client, NetworkView, NodeView, Noun, ServiceView, TaskView};
-use cluster_types::{Service, ServiceId, ServiceMode, ServiceSpec, Task, TaskSpec, TaskState, Version};
+use cluster_types::{DesiredState, Service, ServiceId, ServiceMode, ServiceSpec, Task, TaskSpec, TaskState, Version};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 
@@ -50,8 +50,19 @@ async fn listed(moment: &Moment, filters: &Filters) -> Result<Bytes, Fault> {
             by_id.get(&view.task.service).is_some_and(|service| is_up_to_date(&view.task, around.spec(&view.task), service))
         });
     }
-    let forgotten = services.iter().filter(|_| is_progress).flat_map(|service| forgotten(service, &tasks));
-    Ok(memory::list(tasks.iter().map(|view| around.shown(view)).chain(forgotten)))
+    if !is_progress {
+        return Ok(memory::list(tasks.iter().map(|view| around.shown(view))));
+    }
+    let forgotten = services.iter().flat_map(|service| forgotten(service, &tasks));
+    Ok(memory::list(tasks.iter().map(|view| counted(around.shown(view), &view.task)).chain(forgotten)))
+}
+
+/// The docker command counts the slots of a job from 0.
+fn counted(mut shown: Value, task: &Task) -> Value {
+    if task.iteration > 0 && task.slot > 0 {
+        shown["Slot"] = json!(task.slot - 1);
+    }
+    shown
 }
 
 async fn named<N: Noun>(client: &Client, references: &[String]) -> Result<Vec<N>, Fault> {
@@ -89,12 +100,15 @@ fn is_up_to_date(task: &Task, made_from: Option<&ServiceSpec>, service: &Service
 fn forgotten(view: &ServiceView, tasks: &[TaskView]) -> impl Iterator<Item = Value> + use<> {
     let service = &view.service;
     let run = service.job.as_ref().filter(|_| matches!(service.spec.mode, ServiceMode::ReplicatedJob { .. })).map(|job| job.iteration);
-    let is_counted = |task: &Task| task.service == service.id && Some(task.iteration) == run && task.status.state == TaskState::Complete;
-    let kept = tasks.iter().filter(|view| is_counted(&view.task)).count() as u64;
-    let status = json!({ "State": TaskState::Complete });
-    let task =
-        json!({ "ServiceID": service.id.to_string(), "JobIteration": { "Index": run }, "DesiredState": "complete", "Status": status });
-    (kept..run.map_or(0, |_| view.completions.0)).map(move |_| task.clone())
+    let is_of_run = |task: &&Task| task.service == service.id && Some(task.iteration) == run && task.desired != DesiredState::Remove;
+    let kept = || tasks.iter().map(|view| &view.task).filter(is_of_run);
+    let slots = |is_taken: fn(&&Task) -> bool| kept().filter(is_taken).map(|task| task.slot).collect::<BTreeSet<u64>>();
+    let (taken, completed) = (slots(|_| true), slots(|task| task.status.state == TaskState::Complete));
+    let count = usize::try_from(run.map_or(0, |_| view.completions.0)).unwrap_or_default().saturating_sub(completed.len());
+    let (service, status) = (service.id.to_string(), json!({ "State": TaskState::Complete }));
+    (1..).filter(move |slot| !taken.contains(slot)).take(count).map(move |slot| {
+        json!({ "ServiceID": service, "Slot": slot - 1, "JobIteration": { "Index": run }, "DesiredState": "complete", "Status": status })
+    })
 }
 
 pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {

@@ -12,7 +12,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::fields::{self, Fields};
-use super::{cluster, memory};
+use super::{cluster, memory, removal};
 use crate::endpoints::Access;
 use crate::engine::Engine;
 use crate::wire::{Answer, Call, Fault, Filters, reply};
@@ -111,8 +111,9 @@ pub(super) async fn update<K: ValueNoun>(engine: &Arc<Engine>, mut call: Call) -
 }
 
 pub(super) async fn remove<K: ValueNoun>(engine: &Arc<Engine>, call: Call) -> Answer {
-    let reference = memory::one::<ValueView<K>>(&engine.client, &call.object).await?.named.id.to_string();
-    answer(engine.client.control().remove_value(pb::RemoveValueRequest { kind: kind::<K>(), reference, request_id: request_id() })).await?;
+    let ValueView::<K> { named, users, .. } = memory::one(&engine.client, &call.object).await?;
+    let request = || pb::RemoveValueRequest { kind: kind::<K>(), reference: named.id.to_string(), request_id: request_id() };
+    removal::when_free(!users.is_empty(), || async { answer(engine.client.control().remove_value(request())).await }).await?;
     reply::done()
 }
 

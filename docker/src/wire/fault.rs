@@ -3,6 +3,7 @@
 use cluster_api::FieldError;
 use cluster_api::status::code;
 use cluster_client::{Cause, Exit, Failure};
+use cluster_plain::PlainError;
 use http::StatusCode;
 
 /// What docker says on a host that is no manager. Clients look for these words.
@@ -77,9 +78,10 @@ impl From<Failure> for Fault {
             _ if failure.causes.iter().any(|cause| matches!(cause, Cause::Field(_))) => StatusCode::BAD_REQUEST,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        let causes = failure.causes.iter().map(|cause| match cause {
-            Cause::Words(words) => words.clone(),
-            Cause::Field(field) => field.to_string(),
+        // Fields that are wrong are named in what happened.
+        let causes = failure.causes.iter().filter_map(|cause| match cause {
+            Cause::Words(words) => Some(words.clone()),
+            Cause::Field(field) => Some(field.to_string()).filter(|field| !failure.what.contains(field)),
         });
         let said: Vec<String> = std::iter::once(failure.what.clone()).chain(causes).collect();
         let fixes: String = failure.fixes.iter().map(|fix| format!("\nfix: {fix}")).collect();
@@ -96,5 +98,18 @@ impl From<tonic::Status> for Fault {
 impl From<FieldError> for Fault {
     fn from(error: FieldError) -> Self {
         Self::bad(error)
+    }
+}
+
+impl From<PlainError> for Fault {
+    fn from(error: PlainError) -> Self {
+        let status = match error {
+            PlainError::Invalid(_) => StatusCode::BAD_REQUEST,
+            PlainError::Missing(_) => StatusCode::NOT_FOUND,
+            PlainError::Conflict(_) => StatusCode::CONFLICT,
+            PlainError::Forbidden(_) => StatusCode::FORBIDDEN,
+            PlainError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        Self::new(status, error)
     }
 }

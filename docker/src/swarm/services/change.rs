@@ -15,8 +15,6 @@ use crate::engine::Engine;
 use crate::swarm::{cluster, memory, spec};
 use crate::wire::{Answer, Call, Fault, reply};
 
-/// How often an update is tried while the managers write their own notes into the service.
-const TRIES: usize = 8;
 /// How long the leader is given to take a spec up, and how often it is asked.
 const NOTICE: Duration = Duration::from_secs(2);
 const AGAIN: Duration = Duration::from_millis(10);
@@ -40,23 +38,17 @@ pub(in crate::swarm) async fn create(engine: &Arc<Engine>, mut call: Call) -> An
 
 pub(in crate::swarm) async fn update(engine: &Arc<Engine>, mut call: Call) -> Answer {
     let (seen, body) = (cluster::version(&call)?, call.json().await?);
-    for _ in 0..TRIES {
-        let service = memory::one::<ServiceView>(&engine.client, &call.object).await?.service;
-        // What the managers noted since, such as how far an update is, is no reason to refuse: the caller has seen the spec.
-        if !(service.spec_version.0..=service.meta.version.0).contains(&seen) {
-            break;
-        }
-        let changed = match call.text("rollback") {
-            "" | "none" => replace(engine, &service, &body, call.header("x-registry-auth")).await,
-            "previous" => roll_back(&engine.client, &service).await,
-            other => Err(Fault::bad(format!("unrecognized rollback option {other}"))),
-        };
-        match changed {
-            Err(fault) if fault == Fault::out_of_sequence() => {}
-            changed => return reply::json(&json!({ "Warnings": changed? })),
-        }
+    let service = memory::one::<ServiceView>(&engine.client, &call.object).await?.service;
+    // What the managers noted since, such as how far an update is, is no reason to refuse: the caller has seen the spec.
+    if !(service.spec_version.0..=service.meta.version.0).contains(&seen) {
+        return Err(Fault::out_of_sequence());
     }
-    Err(Fault::out_of_sequence())
+    let warnings = match call.text("rollback") {
+        "" | "none" => replace(engine, &service, &body, call.header("x-registry-auth")).await?,
+        "previous" => roll_back(&engine.client, &service).await?,
+        other => return Err(Fault::bad(format!("unrecognized rollback option {other}"))),
+    };
+    reply::json(&json!({ "Warnings": warnings }))
 }
 
 async fn replace(engine: &Engine, service: &Service, body: &Value, credentials: &str) -> Result<Value, Fault> {

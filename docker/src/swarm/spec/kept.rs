@@ -9,6 +9,7 @@ use cluster_types::ServiceSpec;
 use serde_json::{Map, Value};
 
 use super::{translate, written};
+use crate::network::mode_of;
 use crate::swarm::fields::is_zero;
 
 /// Its value is JSON: the client's values, by their paths.
@@ -26,7 +27,8 @@ pub(super) fn label(body: &Value, spec: &ServiceSpec) -> Option<String> {
     let (ours, mut kept) = (written(spec), Kept::new());
     differences(body, &ours, "", &mut kept);
     // Networks are given back by their ids, as docker does.
-    kept.retain(|path, _| !path.to_ascii_lowercase().contains("/networks/") || !path.to_ascii_lowercase().ends_with("/target"));
+    let is_network = |path: &str| path.starts_with("/TaskTemplate/Networks/") && path.ends_with("/Target");
+    kept.retain(|path, value| !is_network(path) || value.as_str().and_then(mode_of).is_some());
     serde_json::to_string(&Some(harmless(&ours, kept)).filter(|kept| !kept.is_empty())?).ok()
 }
 

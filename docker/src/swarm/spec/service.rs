@@ -9,6 +9,7 @@ use cluster_types::{
 };
 
 use super::{container, kept};
+use crate::network::mode_of;
 use crate::swarm::fields::Fields;
 
 pub(super) fn read(spec: &Fields<'_>, networks: &[NetworkView]) -> ServiceSpec {
@@ -143,7 +144,7 @@ fn placement(placement: &Fields<'_>) -> Placement {
 fn attach(task: &mut TaskSpec, attachment: &Fields<'_>, networks: &[NetworkView]) {
     attachment.idle::<BTreeMap<String, String>>("DriverOpts", &[]);
     let target: String = attachment.get("Target");
-    task.network = match (target.as_str(), target.strip_prefix("service:")) {
+    task.network = match (mode_of(&target).unwrap_or(&target), target.strip_prefix("service:")) {
         (_, Some(service)) => NetworkMode::Service(service.to_owned()),
         ("host", _) => NetworkMode::Host,
         ("none", _) => NetworkMode::None,
