@@ -79,24 +79,38 @@ async fn version(_: &Arc<Engine>, _: Call) -> Answer {
 }
 
 async fn info(engine: &Arc<Engine>, _: Call) -> Answer {
-    let containers = futures::future::OptionFuture::from(engine.plain().ok().map(|plain| plain.list())).await.unwrap_or_default();
+    let plain = engine.plain().ok();
+    let containers = futures::future::OptionFuture::from(plain.map(|plain| plain.list())).await.unwrap_or_default();
     let count = |is_so: fn(Phase) -> bool| containers.iter().filter(|container| is_so(container.state.phase)).count();
-    let (machine, is_unified) = (Machine::read(), std::path::Path::new("/sys/fs/cgroup/cgroup.controllers").exists());
-    reply::json(&json!({
-        "ID": setting("/etc/machine-id", ""), "Name": setting("/proc/sys/kernel/hostname", ""), "ServerVersion": ENGINE, "Swarm": swarm::info(engine).await,
+    let now = json!({
         "Containers": containers.len(), "ContainersRunning": count(|phase| phase.is_up() && phase != Phase::Paused),
         "ContainersPaused": count(|phase| phase == Phase::Paused), "ContainersStopped": count(|phase| !phase.is_up()),
-        "Images": engine.plain().map_or(0, |plain| plain.image_count()), "Driver": "overlay2", "DriverStatus": [], "LoggingDriver": "json-file",
-        "Plugins": { "Volume": ["local"], "Network": ["bridge", "host", "null", "overlay"], "Authorization": null, "Log": LogDriver::ALL.map(LogDriver::word) },
-        "CgroupDriver": "cgroupfs", "CgroupVersion": if is_unified { "2" } else { "1" }, "MemoryLimit": true, "SwapLimit": true, "CpuCfsPeriod": true,
-        "CpuCfsQuota": true, "CPUShares": true, "CPUSet": true, "PidsLimit": true, "IPv4Forwarding": true, "OomKillDisable": false, "Debug": false,
-        "KernelVersion": kernel(), "OperatingSystem": setting("/etc/os-release", "PRETTY_NAME="), "OSType": "linux", "Architecture": std::env::consts::ARCH,
-        "NCPU": machine.cpus, "MemTotal": machine.memory, "SystemTime": go::time(now_ns()), "Labels": [], "ExperimentalBuild": false,
-        "DockerRootDir": engine.plain().ok().and_then(|plain| plain.runtime().volumes_dir().parent()?.to_str()).unwrap_or_default(),
-        "Runtimes": { "runc": {} }, "DefaultRuntime": "runc", "LiveRestoreEnabled": true, "SecurityOptions": ["name=seccomp,profile=builtin", "name=cgroupns"],
-        "IndexServerAddress": format!("https://index.{}/v1/", cluster_types::DEFAULT_REGISTRY), "Warnings": null,
+        "Images": plain.map_or(0, |plain| plain.image_count()), "Swarm": swarm::info(engine).await, "SystemTime": go::time(now_ns()),
+        "DockerRootDir": plain.and_then(|plain| plain.runtime().volumes_dir().parent()?.to_str()).unwrap_or_default(),
+    });
+    reply::json(&go::overlaid(go::overlaid(now, &host()), &abilities()))
+}
+
+fn host() -> Value {
+    let (machine, is_unified) = (Machine::read(), std::path::Path::new("/sys/fs/cgroup/cgroup.controllers").exists());
+    json!({
+        "ID": setting("/etc/machine-id", ""), "Name": setting("/proc/sys/kernel/hostname", ""), "KernelVersion": kernel(), "OSType": "linux",
+        "OperatingSystem": setting("/etc/os-release", "PRETTY_NAME="), "Architecture": std::env::consts::ARCH, "NCPU": machine.cpus,
+        "MemTotal": machine.memory, "CgroupVersion": if is_unified { "2" } else { "1" },
+    })
+}
+
+fn abilities() -> Value {
+    let plugins =
+        json!({ "Volume": ["local"], "Network": ["bridge", "host", "null", "overlay"], "Log": LogDriver::ALL.map(LogDriver::word) });
+    json!({
+        "ServerVersion": ENGINE, "Driver": "overlay2", "DriverStatus": [], "LoggingDriver": "json-file", "Plugins": plugins, "CgroupDriver": "cgroupfs",
+        "MemoryLimit": true, "SwapLimit": true, "CpuCfsPeriod": true, "CpuCfsQuota": true, "CPUShares": true, "CPUSet": true, "PidsLimit": true,
+        "IPv4Forwarding": true, "OomKillDisable": false, "Debug": false, "Labels": [], "ExperimentalBuild": false, "Runtimes": { "runc": {} },
+        "DefaultRuntime": "runc", "LiveRestoreEnabled": true, "SecurityOptions": ["name=seccomp,profile=builtin", "name=cgroupns"],
+        "IndexServerAddress": format!("https://index.{}/v1/", cluster_types::DEFAULT_REGISTRY),
         "RegistryConfig": { "InsecureRegistryCIDRs": ["127.0.0.0/8"], "IndexConfigs": {}, "Mirrors": [] },
-    }))
+    })
 }
 
 async fn disk(engine: &Arc<Engine>, call: Call) -> Answer {
