@@ -20,6 +20,7 @@ pub type Commit = Box<dyn Fn(TaskId, pb::Commit) -> BoxFuture<'static, Result<pb
 pub struct Engine {
     /// Leads to this host's daemon, and through it to the managers.
     pub(crate) client: Client,
+    pub(crate) swarm: crate::swarm::Shared,
     pub(crate) journal: Journal,
     pub(crate) execs: Execs,
     /// None with the fake runtime.
@@ -32,7 +33,7 @@ impl Engine {
     #[must_use]
     pub fn new(client: Client, plain: Option<Arc<Plain>>, commit: Commit) -> Self {
         let journal = plain.as_ref().map(|plain| plain.journal().clone()).unwrap_or_default();
-        Self { client, journal, execs: Execs::default(), plain, commit }
+        Self { client, swarm: Default::default(), journal, execs: Execs::default(), plain, commit }
     }
 
     /// This host's daemon.

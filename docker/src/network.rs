@@ -69,13 +69,18 @@ async fn find(engine: &Engine, reference: &str, scope: &str) -> Result<Value, Fa
         let only = Some(begun.collect::<Vec<_>>()).filter(|begun| begun.len() == 1).map(|begun| begun[0]);
         all.iter().find(|network| network["Name"] == reference).or(only).cloned()
     };
-    let found = match among(own::all(engine)).filter(|_| scope != "swarm") {
+    let found = match among(own::all(engine)).filter(|own| scope != "swarm" || own["Id"].as_str().and_then(mode_of).is_some()) {
         None if scope != "local" => {
             among(swarm::networks::list(engine).await.or_else(|fault| if scope.is_empty() { Ok(Vec::new()) } else { Err(fault) })?)
         }
         found => found,
     };
     found.ok_or_else(|| Fault::missing(format!("network {reference} not found")))
+}
+
+/// `host` or `none` by its id. Services take these too.
+pub(crate) fn mode_of(id: &str) -> Option<&'static str> {
+    ["host", "none"].into_iter().find(|name| own::built_in(name).id() == id)
 }
 
 async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {

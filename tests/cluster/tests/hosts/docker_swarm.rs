@@ -1,0 +1,84 @@
+//! The unmodified docker command makes a swarm of real hosts, and runs services and stacks there.
+
+use std::collections::BTreeSet;
+
+use cluster_lab::{Answer, Lab};
+
+const STACK: &str = "
+services:
+  front:
+    image: web
+    secrets: [password]
+    deploy: { replicas: 2, update_config: { monitor: 100ms } }
+secrets:
+  password: { file: ./password }
+";
+
+fn ask(lab: &Lab, host: &str, words: &str) -> Answer {
+    lab.shell(host, &format!("DOCKER_HOST=unix:///run/cluster/docker.sock timeout 300 docker {words}"))
+}
+
+fn docker(lab: &Lab, host: &str, words: &str) -> String {
+    let answer = ask(lab, host, words);
+    assert_eq!(answer.code, 0, "docker {words}: {answer:?}");
+    answer.out.trim().to_owned()
+}
+
+fn tasks(lab: &Lab, service: &str) -> BTreeSet<String> {
+    lab.running("m1", service).iter().map(|task| task["ID"].to_string()).collect()
+}
+
+#[test]
+fn a_swarm_is_made_and_a_stack_comes_stays_as_it_is_and_goes() {
+    let mut lab = Lab::boot(&["m1", "w1"]);
+    lab.start("m1");
+    lab.start("w1");
+    assert!(ask(&lab, "m1", "node ls").err.contains("This node is not a swarm manager"));
+    docker(&lab, "m1", "swarm init --advertise-addr eth0");
+    let (old, token) = (docker(&lab, "m1", "swarm join-token -q worker"), docker(&lab, "m1", "swarm join-token -q --rotate worker"));
+    assert_ne!(ask(&lab, "w1", &format!("swarm join --token {old} {}", lab.address("m1"))).code, 0);
+    docker(&lab, "w1", &format!("swarm join --token {token} {}:2377", lab.ip("m1")));
+    lab.import("m1");
+    lab.import("w1");
+
+    let file = lab.folder().join("stack.yml");
+    std::fs::write(&file, STACK).unwrap();
+    std::fs::write(lab.folder().join("password"), "hunter2").unwrap();
+    let deploy = format!("stack deploy --detach=false --resolve-image never -c {} shop", file.display());
+    docker(&lab, "m1", &deploy);
+    lab.until_running("m1", "shop_front", 2);
+    assert_eq!(docker(&lab, "m1", "stack services shop --format '{{.Name}} {{.Replicas}}'"), "shop_front 2/2");
+    assert_eq!(lab.must("m1", &["exec", "shop_front", "cat", "/run/secrets/password"]).out, "hunter2");
+    docker(&lab, "m1", &deploy);
+    assert_eq!(lab.list("m1", &["service", "history", "shop_front"]).len(), 1, "the same file is no change");
+
+    // Its tasks still have the secret and the network when these are to go.
+    docker(&lab, "m1", "stack rm shop");
+    assert_eq!(docker(&lab, "m1", "secret ls -q") + &docker(&lab, "m1", "network ls -q -f name=shop"), "");
+    docker(&lab, "w1", "swarm leave");
+    assert_eq!(docker(&lab, "w1", "info --format '{{.Swarm.LocalNodeState}}'"), "inactive");
+}
+
+#[test]
+fn docker_changes_a_service_of_ours_and_follows_it_to_the_end() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let ours = ["--readiness-cmd", "true", "--readiness-interval", "200ms", "--on-node-lost", "keep", "--update-monitor", "100ms"];
+    lab.must("m1", &[&["service", "create", "--name", "web"], &ours[..], &["web"]].concat());
+    let first = tasks(&lab, "web");
+    docker(&lab, "m1", "service scale web=2");
+    assert!(tasks(&lab, "web").is_superset(&first), "scaling replaces no task");
+
+    docker(&lab, "m1", "service update --env-add RELEASE=2 web");
+    lab.until("the update has replaced both", || Some(tasks(&lab, "web")).filter(|now| now.len() == 2 && now.is_disjoint(&first)));
+    let inspected = lab.must("m1", &["service", "inspect", "web"]).out;
+    assert!(["RELEASE=2", "Readiness", "OnNodeLost"].iter().all(|word| inspected.contains(word)), "{inspected}");
+    docker(&lab, "m1", "service rollback --detach web");
+    let both = "service inspect web --format '{{.Spec.TaskTemplate.ContainerSpec.Env}} {{.PreviousSpec.TaskTemplate.ContainerSpec.Env}}'";
+    assert_eq!(docker(&lab, "m1", both), "[] [RELEASE=2]");
+
+    // More tasks than the managers keep of a job.
+    let job = "--name job --mode replicated-job --replicas 24 --max-concurrent 4 --no-resolve-image --entrypoint echo";
+    assert!(docker(&lab, "m1", &format!("service create {job} web done")).contains("job complete"));
+    let log = docker(&lab, "m1", "service logs job");
+    assert!(log.lines().any(|line| line.starts_with("job.") && line.ends_with("| done")), "{log}");
+}
