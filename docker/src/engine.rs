@@ -9,13 +9,21 @@ use crate::wire::Fault;
 pub struct Engine {
     /// Leads to this host's daemon, and through it to the managers.
     pub(crate) client: Client,
+    pub(crate) images: crate::image::Images,
 }
 
 impl Engine {
     /// An engine that asks a daemon.
     #[must_use]
     pub fn new(client: Client) -> Self {
-        Self { client }
+        Self { client, images: Default::default() }
+    }
+
+    /// The same with the host's images. A daemon that runs no real containers has none.
+    #[must_use]
+    pub fn with_builder(mut self, builder: Option<cluster_build::Builder>) -> Self {
+        self.images.builder = builder;
+        self
     }
 
     /// This host's daemon.

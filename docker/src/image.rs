@@ -1,5 +1,181 @@
-//! The calls of this noun.
+//! Images and builds. An image is one of this host or of the cluster, and a name means what it means to the cluster (`catalog`).
+//!
+//! What gives the cluster a name or takes one is asked of the daemon, as `cluster image` does. What concerns this host alone, and is more than
+//! that command asks, is asked of the host's store itself.
+
+mod archive;
+mod build;
+mod buildkit;
+mod catalog;
+mod import;
+mod login;
+mod prune;
+mod pull;
+mod push;
+mod remove;
+mod show;
+mod upload;
+
+use std::sync::Arc;
+
+use cluster_api::pb;
+use cluster_build::Builder;
+use cluster_image::{ImageError, ImageStore};
+use cluster_types::ImageRef;
+use http::StatusCode;
+use serde_json::{Value, json};
 
 use crate::endpoints::{Endpoint, endpoints};
+use crate::engine::Engine;
+use crate::wire::{Answer, Call, Fault, reply};
+use catalog::Catalog;
 
-pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {};
+pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
+    GET "/images/json" Read => show::list,
+    GET "/images/search" Read => search,
+    GET "/images/get" Full => archive::save,
+    GET "/images/{name}/json" Read => show::inspect,
+    GET "/images/{name}/history" Full => show::history,
+    GET "/images/{name}/get" Full => archive::save,
+    POST "/images/create" Full => create,
+    POST "/images/load" Full => archive::load,
+    POST "/images/prune" Full => prune::images,
+    POST "/images/{name}/tag" Full => tag,
+    POST "/images/{name}/push" Full => push::push,
+    DELETE "/images/{name}" Full => remove::remove,
+    GET "/distribution/{name}/json" Full => pull::distribution,
+    POST "/auth" Full => login::check,
+    POST "/build" Full => build::classic,
+    POST "/build/prune" Full => prune::builds,
+    POST "/grpc" Full => buildkit::grpc,
+    POST "/session" Full => buildkit::session,
+};
+
+/// What the calls of this noun share.
+#[derive(Default)]
+pub(crate) struct Images {
+    /// None where the daemon runs no real containers.
+    pub(crate) builder: Option<Builder>,
+    configurations: catalog::Configurations,
+    sessions: buildkit::Sessions,
+}
+
+impl Images {
+    fn builder(&self) -> Result<&Builder, Fault> {
+        self.builder.as_ref().ok_or_else(|| Fault::refused("this daemon has no images: start it without `--runtime fake`"))
+    }
+
+    fn store(&self) -> Result<&ImageStore, Fault> {
+        Ok(&self.builder()?.images)
+    }
+}
+
+/// All items of the list of images.
+pub(crate) async fn list(engine: &Engine) -> Result<Vec<Value>, Fault> {
+    if engine.images.builder.is_none() {
+        return Ok(Vec::new());
+    }
+    Ok(Catalog::described(engine).await?.entries.iter().map(show::item).collect())
+}
+
+async fn create(engine: &Arc<Engine>, call: Call) -> Answer {
+    check_platform(call.text("platform"))?;
+    if call.text("fromImage").is_empty() { import::import(engine, call).await } else { pull::pull(engine, call).await }
+}
+
+async fn tag(engine: &Arc<Engine>, call: Call) -> Answer {
+    let name = named(call.text("repo"), call.text("tag"))?;
+    if name.digest.is_some() {
+        return Err(Fault::bad("refusing to create a tag with a digest reference"));
+    }
+    let catalog = Catalog::read(engine).await?;
+    let entry = catalog.find(&call.object)?;
+    give_name(engine, entry.reference(), &entry.id, &name).await?;
+    reply::empty(StatusCode::CREATED)
+}
+
+async fn give_name(engine: &Engine, reference: String, id: &str, name: &ImageRef) -> Result<(), Fault> {
+    engine.local()?.tag_image(pb::TagImageRequest { reference, name: name.to_string() }).await?;
+    tell(engine, "tag", id, &name.familiar());
+    Ok(())
+}
+
+async fn search(_: &Arc<Engine>, _: Call) -> Answer {
+    Err(Fault::refused("registries are not searched from here: look on the registry's own site, or see the cluster's with `docker images`"))
+}
+
+/// Tells those who follow events.
+fn tell(engine: &Engine, action: &str, id: &str, name: &str) {
+    let _ = (engine, action, id, name); // THROWAWAY
+}
+
+fn parsed(text: &str) -> Result<ImageRef, Fault> {
+    text.parse().map_err(|error| Fault::bad(format!("invalid reference format: {error}")))
+}
+
+/// A name that comes in two parameters. The second may be a digest, or empty.
+fn named(repository: &str, tag: &str) -> Result<ImageRef, Fault> {
+    let name = parsed(repository)?;
+    match tag {
+        "" => Ok(name),
+        _ => parsed(&format!("{}/{}{}{tag}", name.registry, name.repository, if tag.contains(':') { '@' } else { ':' })),
+    }
+}
+
+/// Whether a name says neither tag nor digest, which to some calls means all tags.
+fn is_bare(name: &str) -> bool {
+    !name.rsplit('/').next().unwrap_or_default().contains(':')
+}
+
+/// A name without tag and digest, as people write it.
+fn repository(name: &ImageRef) -> String {
+    ImageRef { tag: None, digest: None, ..name.clone() }.familiar()
+}
+
+/// The first digits of an id.
+fn short(id: &str) -> String {
+    id.trim_start_matches("sha256:").chars().take(12).collect()
+}
+
+/// This host's processor, as images name it.
+const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
+
+fn check_platform(platform: &str) -> Result<(), Fault> {
+    if ["", "linux"].contains(&platform) || cluster_dockerfile::is_platform(platform, ARCHITECTURE) {
+        return Ok(());
+    }
+    Err(Fault::bad(format!("this host is linux/{ARCHITECTURE} and has no images for the platform {platform}: ask a host of that kind")))
+}
+
+/// The last line of a stream that has failed.
+fn failure(fault: &Fault) -> Value {
+    json!({ "errorDetail": { "message": fault.message }, "error": fault.message })
+}
+
+/// The status of what the store refuses.
+fn refusal(error: ImageError) -> Fault {
+    let status = match error {
+        ImageError::Missing(_) | ImageError::NotFound { .. } | ImageError::Platform { .. } => StatusCode::NOT_FOUND,
+        ImageError::InUse { .. } => StatusCode::CONFLICT,
+        ImageError::NotAuthorised { .. } => StatusCode::UNAUTHORIZED,
+        ImageError::Reference(_) | ImageError::Ambiguous(_) | ImageError::Archive(_) => StatusCode::BAD_REQUEST,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
+    };
+    Fault::new(status, error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_comes_in_one_parameter_or_two() {
+        let digest = format!("sha256:{}", "0".repeat(64));
+        let name = |repository, tag| named(repository, tag).map(|name| name.familiar());
+        assert_eq!(name("web", "").unwrap(), "web:latest");
+        assert_eq!(name("a.example:5000/web:1", "2").unwrap(), "a.example:5000/web:2");
+        assert_eq!(name("web", &digest).unwrap(), format!("web@{digest}"));
+        assert!(name("Web", "").unwrap_err().message.starts_with("invalid reference format"));
+        assert!(is_bare("a.example:5000/web") && !is_bare("web:1") && !is_bare(&format!("web@{digest}")));
+    }
+}

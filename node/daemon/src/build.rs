@@ -94,11 +94,15 @@ async fn carry_out(builder: &Builder, order: Order, (place, incoming): (Place, I
     let order = Order { context, ..order };
     let (say, mut said) = mpsc::channel(WAITING);
     let passing = async {
-        while let Some(event) = said.recv().await {
-            // Who is gone does not want it any more: that ends the build.
-            if tell.send(Ok(response(event))).await.is_err() {
-                return said.close();
+        let all = async {
+            while let Some(event) = said.recv().await {
+                let _ = tell.send(Ok(response(event))).await;
             }
+        };
+        tokio::select! {
+            () = all => {}
+            // Who is gone does not want it any more: that ends the build, also in a step that says nothing.
+            () = tell.closed() => said.close(),
         }
     };
     tokio::join!(builder.build(&order, say), passing).0.map_err(refusal)

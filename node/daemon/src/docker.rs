@@ -18,7 +18,7 @@ pub(crate) async fn open(host: &Host) -> Result<AbortOnDropHandle<()>, DaemonErr
     let listener = socket::listen(&beside(&host.config.socket)).map_err(DaemonError::host(step))?;
     let target = Target { host: cluster_client::Host::Socket(host.config.socket.clone()), proof: None, name: None };
     let client = Client::open(&target, |_| {}).await.map_err(|failure| DaemonError::Host { step, reason: failure.what })?;
-    let engine = Arc::new(Engine::new(client));
+    let engine = Arc::new(Engine::new(client).with_builder(host.containers.builder.clone()));
     Ok(AbortOnDropHandle::new(tokio::spawn(cluster_docker::serve(engine, listener, Access::Full))))
 }
 

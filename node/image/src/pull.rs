@@ -8,6 +8,7 @@ mod download;
 mod progress;
 mod push;
 mod registry;
+mod survey;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -28,6 +29,8 @@ pub use progress::PullProgress;
 pub use push::Outgoing;
 pub(crate) use push::push;
 use registry::Registry;
+pub use survey::Survey;
+pub(crate) use survey::survey;
 
 /// Layers that are downloaded at the same time.
 const PARALLEL: usize = 3;
@@ -88,7 +91,9 @@ pub(crate) async fn describe(inner: &Inner, image: &ImageRef) -> Result<Vec<u8>,
 /// Whether a registry outside lets somebody in.
 pub(crate) async fn enter(inner: &Inner, registry: &str, credentials: Credentials) -> Result<(), ImageError> {
     let nothing = ImageRef { registry: registry.to_owned(), repository: String::new(), tag: None, digest: None };
-    Registry::new(inner, nothing, Some(credentials))?.enter().await
+    let is_own = nothing.is_own();
+    let registry = Registry::new(inner, nothing, Some(credentials))?;
+    if is_own { registry.in_plain() } else { registry }.enter().await
 }
 
 fn accepted() -> Vec<&'static str> {

@@ -244,6 +244,24 @@ impl ImageStore {
         blocking(move || reclaim::remove(&inner, &reference)).await
     }
 
+    /// Takes a name away, if an image has it. The image stays, also when that was its last one.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub async fn untag(&self, name: &ImageRef) -> Result<Removed, ImageError> {
+        let (inner, name) = (Arc::clone(&self.inner), name.to_string());
+        blocking(move || reclaim::untag(&inner, name)).await
+    }
+
+    /// Gives up what builds remember beyond images, but for the steps that `stays` says it of. It is told when each was made, by RFC 3339.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub async fn forget_steps(&self, stays: impl Fn(&str) -> bool + Send + 'static) -> Result<Removed, ImageError> {
+        let inner = Arc::clone(&self.inner);
+        blocking(move || reclaim::forget_steps(&inner, stays)).await
+    }
+
     /// Removes the images that no container uses and no tag names, and what builds remember beyond images; with `all` also images that a tag
     /// names.
     ///

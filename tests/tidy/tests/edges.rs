@@ -48,7 +48,19 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // Containers of no service: no manager hears of them.
     ("cluster-plain", &["cluster-types", "cluster-image", "cluster-network", "cluster-runtime"]),
     // A front end that the daemon serves. It reaches the cluster as any client does.
-    ("cluster-docker", &["cluster-types", "cluster-api", "cluster-client", "cluster-dockerfile", "cluster-plain", "cluster-runtime"]),
+    (
+        "cluster-docker",
+        &[
+            "cluster-types",
+            "cluster-api",
+            "cluster-client",
+            "cluster-build",
+            "cluster-dockerfile",
+            "cluster-image",
+            "cluster-plain",
+            "cluster-runtime",
+        ],
+    ),
     ("cluster-compose", &["cluster-types"]),
     ("cluster-dockerfile", &["cluster-types"]),
     // No daemon: the daemon may serve front ends itself.

@@ -1,5 +1,6 @@
 //! Images that leave the cluster: to a registry outside, or into an archive.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
@@ -19,6 +20,8 @@ use super::OwnRegistry;
 use super::share::internal;
 use crate::images::refusal;
 
+/// The note that has an image's tag.
+const REFERENCE: &str = "org.opencontainers.image.ref.name";
 /// A block of a tar.
 const BLOCK: u64 = 512;
 /// Zeros at the end of one.
@@ -59,7 +62,9 @@ impl OwnRegistry {
             let config = image.id.trim_start_matches("sha256:");
             let layers: Vec<String> = layers(&bytes).iter().map(|digest| path(digest)).collect();
             let tag = name.parse::<ImageRef>().ok().filter(|name| name.digest.is_none()).map(|name| name.familiar());
-            let notes = json!({ "io.containerd.image.name": name, "org.opencontainers.image.ref.name": tag });
+            // A note that is null makes the archive one that nobody can load.
+            let notes = [("io.containerd.image.name", Some(name).filter(|name| !name.is_empty())), (REFERENCE, tag.as_ref())];
+            let notes: BTreeMap<_, _> = notes.into_iter().filter_map(|(key, text)| Some((key, text?))).collect();
             listed.push(json!({ "mediaType": manifest.media_type, "digest": image.digest, "size": bytes.len(), "annotations": notes }));
             named.push(
                 json!({ "Config": format!("blobs/sha256/{config}"), "RepoTags": tag.into_iter().collect::<Vec<_>>(), "Layers": layers }),

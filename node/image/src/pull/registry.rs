@@ -19,7 +19,7 @@ use super::challenge::{self, Challenge};
 use super::{Credentials, Logins};
 use crate::digest::Digest;
 use crate::error::ImageError;
-use crate::limits::MANIFEST_BYTES;
+use crate::limits::{CONFIG_BYTES, MANIFEST_BYTES};
 use crate::store::Inner;
 
 /// Time to reach a host.
@@ -165,6 +165,13 @@ impl Registry {
     pub(super) async fn blob(&self, digest: &Digest) -> Result<Response, ImageError> {
         let url = self.url("blobs", digest.as_str());
         timeout(self.patience, self.get(&url, "*/*")).await.map_err(|_| self.slow())?
+    }
+
+    /// An image's configuration, whole.
+    pub(super) async fn configuration(&self, digest: &Digest) -> Result<Vec<u8>, ImageError> {
+        let read = async { self.body(self.blob(digest).await?, CONFIG_BYTES).await };
+        let bytes = timeout(self.patience, read).await.map_err(|_| self.slow())??;
+        bytes.ok_or_else(|| self.failed(format!("the image's configuration is larger than {CONFIG_BYTES} bytes")))
     }
 
     /// What comes next of a download, if it comes in time.

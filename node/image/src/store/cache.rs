@@ -223,9 +223,9 @@ impl Cache {
         free
     }
 
-    /// Gives up all that no image has, but for what builds work with. Bytes that are free with that.
-    pub(super) fn clear(&mut self, index: &Index) -> u64 {
-        self.steps.retain(|_, step| index.layer(&step.folder).is_some());
+    /// Gives up all that no image has, but for what builds work with, and what stays for the time that it was made. Bytes that are free with that.
+    pub(super) fn clear(&mut self, index: &Index, stays: impl Fn(&str) -> bool) -> u64 {
+        self.steps.retain(|_, step| index.layer(&step.folder).is_some() || stays(&step.created));
         self.is_changed = true;
         self.forget_layers(index)
     }

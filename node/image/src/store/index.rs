@@ -176,10 +176,9 @@ impl Index {
         self.images.insert(record.digest.clone(), record);
     }
 
-    /// Takes a name away; tells whether the image has others left.
+    /// Takes a name away; tells whether an image had it.
     pub(crate) fn unname(&mut self, name: &str) -> bool {
-        let Some(digest) = self.names.remove(name) else { return false };
-        self.names.values().any(|other| *other == digest)
+        self.names.remove(name).is_some()
     }
 
     /// Forgets an image and its names.

@@ -7,7 +7,7 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use super::ImageStore;
 use crate::digest::Digest;
 use crate::error::ImageError;
-use crate::pull::{self, Credentials, Logins};
+use crate::pull::{self, Credentials, Logins, Survey};
 
 impl ImageStore {
     /// Names who is asked for a login when a registry wants one and the call has none. Only the first one counts.
@@ -21,6 +21,14 @@ impl ImageStore {
     /// Why its registry does not give it.
     pub async fn describe(&self, image: &ImageRef) -> Result<Vec<u8>, ImageError> {
         pull::describe(&self.inner, image).await
+    }
+
+    /// What a pull would find, without its layers.
+    ///
+    /// # Errors
+    /// Why neither the cluster nor its registry says it.
+    pub async fn survey(&self, image: &ImageRef, credentials: Option<Credentials>) -> Result<Survey, ImageError> {
+        pull::survey(&self.inner, image, credentials).await
     }
 
     /// A layer or configuration of an image, or with `is_manifest` a manifest, as its registry sends it. Whoever takes it checks it.

@@ -26,13 +26,23 @@ pub(super) fn remove(inner: &Inner, reference: &str) -> Result<Removed, ImageErr
     change(inner, |state| take(state, reference))
 }
 
+/// Removes a name alone.
+pub(super) fn untag(inner: &Inner, name: String) -> Result<Removed, ImageError> {
+    change(inner, |state| Ok(Removed { names: state.index.unname(&name).then_some(name).into_iter().collect(), ..Removed::default() }))
+}
+
+/// Removes what builds have made that no image has.
+pub(super) fn forget_steps(inner: &Inner, stays: impl Fn(&str) -> bool) -> Result<Removed, ImageError> {
+    change(inner, |state| Ok(Removed { freed: state.cache.clear(&state.index, stays), ..Removed::default() }))
+}
+
 /// Removes what no container uses: images without a tag, or all, and what builds have made that no image has.
 pub(super) fn prune(inner: &Inner, all: bool) -> Result<Removed, ImageError> {
     change(inner, |state| {
         let unused = state.index.records().map(|record| record.digest.clone()).filter(|digest| !state.holds.contains_key(digest));
         let going: Vec<Digest> = unused.filter(|digest| all || !state.index.is_tagged(digest)).collect();
         let mut removed = forget(state, &going);
-        removed.freed += state.cache.clear(&state.index);
+        removed.freed += state.cache.clear(&state.index, |_| false);
         Ok(removed)
     })
 }

@@ -1,0 +1,161 @@
+//! A build in one request: the files come as a tar, and what happens is the answer.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use cluster_api::pb;
+use cluster_dockerfile::Ignored;
+use futures::FutureExt as _;
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+
+use super::needs::Plan;
+use super::transcript::Transcript;
+use super::{Needs, Progress, clean, lacking, nano_cpus, run, text, while_read};
+use crate::engine::Engine;
+use crate::image::login::Login;
+use crate::image::upload::Unpacked;
+use crate::image::{check_platform, failure, parsed, short};
+use crate::wire::{Answer, Call, Fault, reply};
+
+const WITHOUT: &str = "build without it";
+
+/// Parameters that would make another image: what they are to people, and what to do instead.
+const REFUSED: [(&str, &str, &str); 10] = [
+    ("remote", "a context that the daemon is to fetch", "clone or download it, and build from the folder"),
+    ("outputs", "--output", "build an image, and take files out of it with `docker create` and `docker cp`"),
+    ("squash", "--squash", "copy the result into a last stage that is `FROM scratch`"),
+    ("extrahosts", "--add-host", "give the address as a --build-arg"),
+    ("shmsize", "--shm-size", "use `RUN --mount=type=tmpfs,target=/dev/shm`"),
+    ("ulimits", "--ulimit", "call `ulimit` in the command"),
+    ("securityopt", "--security-opt", WITHOUT),
+    ("cgroupparent", "--cgroup-parent", WITHOUT),
+    ("cpusetcpus", "--cpuset-cpus", "use --cpu-quota"),
+    ("cpusetmems", "--cpuset-mems", WITHOUT),
+];
+
+/// Parameters without which the image is the same.
+const PASSED_OVER: [(&str, &str); 3] = [
+    ("cachefrom", "--cache-from is not used: only steps that this host has built are cached"),
+    ("cpushares", "--cpu-shares is not used: --cpu-quota is"),
+    ("memswap", "--memory-swap is not used: --memory is"),
+];
+
+/// One such build.
+struct Classic {
+    engine: Arc<Engine>,
+    order: pb::BuildOrder,
+    files: Unpacked,
+    logins: BTreeMap<String, Login>,
+    is_quiet: bool,
+}
+
+pub(in crate::image) async fn classic(engine: &Arc<Engine>, mut call: Call) -> Answer {
+    // First the body: a client that still sends does not hear why it is refused.
+    let files = Unpacked::of(engine, call.body()).await;
+    let (order, files) = (order(&call)?, files?);
+    let order = pb::BuildOrder { dockerfile: dockerfile(files.path(), call.text("dockerfile"))?, ..order };
+    let transcript = Transcript::of(&Plan::of(&order)?);
+    let build = Classic { engine: Arc::clone(engine), order, files, logins: Login::all_of(&call)?, is_quiet: call.flag("q") };
+    let warnings = PASSED_OVER.iter().filter(|(key, _)| is_given(&call, key)).map(|(_, why)| format!("[Warning] {why}\n")).collect();
+    reply::objects(while_read(|say| build.tell(transcript, warnings, say)))
+}
+
+fn is_given(call: &Call, key: &str) -> bool {
+    call.flag(key) && !["null", "[]", "{}"].contains(&call.text(key))
+}
+
+fn order(call: &Call) -> Result<pb::BuildOrder, Fault> {
+    if call.text("version") == "2" {
+        return Err(lacking("BuildKit for clients without buildx", "install buildx, or build with DOCKER_BUILDKIT=0"));
+    }
+    if let Some((_, what, instead)) = REFUSED.iter().find(|(key, ..)| is_given(call, key)) {
+        return Err(lacking(what, instead));
+    }
+    check_platform(call.text("platform"))?;
+    let names =
+        call.texts("t").iter().filter(|name| !name.is_empty()).map(|name| Ok(parsed(name)?.familiar())).collect::<Result<_, Fault>>()?;
+    let positive = |key| Ok::<_, Fault>(call.number::<i64>(key)?.and_then(|number| u64::try_from(number).ok()));
+    Ok(pb::BuildOrder {
+        names,
+        arguments: pairs(call, "buildargs")?,
+        labels: pairs(call, "labels")?,
+        target: call.text("target").to_owned(),
+        no_cache: call.flag("nocache"),
+        pull: call.flag("pull"),
+        network: call.text("networkmode").replace("bridge", "default"),
+        memory: positive("memory")?.unwrap_or_default(),
+        nano_cpus: nano_cpus(positive("cpuquota")?, positive("cpuperiod")?),
+        ..Default::default()
+    })
+}
+
+/// A parameter that is an object of texts. A null is not given.
+fn pairs<T: FromIterator<(String, String)>>(call: &Call, key: &str) -> Result<T, Fault> {
+    let read = serde_json::from_str::<BTreeMap<String, Option<String>>>(if is_given(call, key) { call.text(key) } else { "{}" });
+    let read = read.map_err(|error| Fault::bad(format!("invalid value for {key}: {error}")))?;
+    Ok(read.into_iter().filter_map(|(name, value)| Some((name, value?))).collect())
+}
+
+/// Reads the Dockerfile. Clients send it and `.dockerignore` even when that leaves them out: then they go now.
+fn dockerfile(folder: &Path, name: &str) -> Result<String, Fault> {
+    let usual = if folder.join("Dockerfile").exists() || !folder.join("dockerfile").exists() { "Dockerfile" } else { "dockerfile" };
+    let name = if ["", "Dockerfile"].contains(&name) { usual.to_owned() } else { clean(name) };
+    let recipe = text(folder, &name)?.ok_or_else(|| Fault::bad(format!("Cannot locate specified Dockerfile: {name}")))?;
+    let ignored = Ignored::read(&text(folder, ".dockerignore")?.unwrap_or_default());
+    for name in [name.as_str(), ".dockerignore"].into_iter().filter(|name| ignored.has(name)) {
+        // A link on the way may lead out of the files, and the one at the end back.
+        let above = folder.join(name).parent().and_then(|above| above.canonicalize().ok());
+        if above.zip(folder.canonicalize().ok()).is_some_and(|(above, folder)| above.starts_with(folder)) {
+            std::fs::remove_file(folder.join(name)).map_err(Fault::failed)?;
+        }
+    }
+    Ok(recipe)
+}
+
+impl Classic {
+    async fn tell(self, mut transcript: Transcript, warnings: Vec<String>, say: mpsc::Sender<Value>) {
+        let (progress, mut events) = Progress::new();
+        let passing = async {
+            self.print(warnings, &say).await;
+            while let Some(event) = events.recv().await {
+                self.print(transcript.take(&event), &say).await;
+            }
+        };
+        let last = match tokio::join!(self.build(progress), passing).0 {
+            Err(fault) => failed(&fault),
+            Ok(image) if self.is_quiet => json!({ "stream": format!("{}\n", image.id) }),
+            Ok(image) => {
+                let id = short(&image.id);
+                self.print([transcript.rest(), vec![format!(" ---> {id}\n")]].concat(), &say).await;
+                let _ = say.send(json!({ "aux": { "ID": image.id } })).await;
+                let tagged = self.order.names.iter().map(|name| format!("Successfully tagged {name}\n"));
+                return self.print(std::iter::once(format!("Successfully built {id}\n")).chain(tagged).collect(), &say).await;
+            }
+        };
+        let _ = say.send(last).await;
+    }
+
+    async fn build(&self, progress: Progress) -> Result<pb::Image, Fault> {
+        let logins = |registry: String| std::future::ready(self.logins.get(&registry).map_or(Ok(None), Login::credentials)).boxed();
+        let _needs = Needs::of(&self.engine, &self.order, &logins, &progress).await?;
+        run(&self.engine, self.order.clone(), self.files.path(), &progress).await
+    }
+
+    async fn print(&self, lines: Vec<String>, say: &mpsc::Sender<Value>) {
+        for line in lines.iter().filter(|_| !self.is_quiet) {
+            let _ = say.send(json!({ "stream": line })).await;
+        }
+    }
+}
+
+/// The exit code of a command that failed becomes the client's.
+fn failed(fault: &Fault) -> Value {
+    let code = fault.message.lines().next().and_then(|line| line.rsplit_once("exit code ")?.1.parse::<u8>().ok());
+    let mut line = failure(fault);
+    if let Some(code) = code {
+        line["errorDetail"]["code"] = json!(code);
+    }
+    line
+}

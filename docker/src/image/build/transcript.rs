@@ -1,0 +1,81 @@
+//! A build in the words of docker's classic builder, which names every instruction. Ours tells only of those that touch files, so the others
+//! are named when it is past them. Stages run side by side: steps are counted as they begin.
+
+use std::collections::VecDeque;
+
+use cluster_api::pb::BuildEvent;
+use cluster_dockerfile::Base;
+
+use super::Event;
+use super::needs::Plan;
+
+/// See the module.
+pub(super) struct Transcript {
+    /// For each stage what titles begin with, and the instructions that have not been named.
+    stages: Vec<(String, VecDeque<String>)>,
+    named: usize,
+    all: usize,
+}
+
+impl Transcript {
+    pub(super) fn of(Plan { recipe, stages, .. }: &Plan) -> Self {
+        let stage = |(place, base): &(usize, Base)| {
+            let stage = &recipe.stages[*place];
+            let base = match base {
+                Base::Scratch => "scratch",
+                Base::Stage(other) => recipe.stages[*other].name.as_deref().unwrap_or_default(),
+                Base::Image(name) => name,
+            };
+            let texts = stage.instructions.iter().map(|instruction| instruction.text.lines().next().unwrap_or_default().to_owned());
+            (stage.name.clone().unwrap_or_else(|| format!("stage-{place}")), std::iter::once(format!("FROM {base}")).chain(texts).collect())
+        };
+        let stages: Vec<(String, VecDeque<String>)> = stages.iter().map(stage).collect();
+        Self { named: 0, all: stages.iter().map(|(_, texts)| texts.len()).sum(), stages }
+    }
+
+    /// The lines for something that happened.
+    pub(super) fn take(&mut self, event: &Event) -> Vec<String> {
+        match event.event() {
+            BuildEvent::Began => event.line.split_once("] ").map(|(stand, text)| self.reach(stand, text)).unwrap_or_default(),
+            BuildEvent::Line => vec![format!("{}\n", event.line)],
+            BuildEvent::Cached => vec![" ---> Using cache\n".to_owned()],
+            BuildEvent::Done | BuildEvent::Failed | BuildEvent::Files | BuildEvent::Kept => Vec::new(),
+        }
+    }
+
+    /// Names an instruction and those before it. Where it stands is `[STAGE 2/5`, or `[2/5` when there is one stage.
+    fn reach(&mut self, stand: &str, text: &str) -> Vec<String> {
+        let name = stand.trim_start_matches('[').split_once(' ').map(|(name, _)| name);
+        let stage = self.stages.iter_mut().find(|(has, _)| name.is_none_or(|name| name == has));
+        let Some((_, left)) = stage.filter(|_| stand.contains('/')) else { return Vec::new() };
+        match left.iter().position(|other| other == text) {
+            Some(place) => left.drain(..=place).collect::<Vec<_>>().iter().map(|text| self.name(text)).collect(),
+            None => vec![format!("# Executing build trigger {text}\n")],
+        }
+    }
+
+    /// The instructions after the last steps.
+    pub(super) fn rest(mut self) -> Vec<String> {
+        std::mem::take(&mut self.stages).into_iter().flat_map(|(_, left)| left).map(|text| self.name(&text)).collect()
+    }
+
+    fn name(&mut self, text: &str) -> String {
+        self.named += 1;
+        format!("Step {}/{} : {text}\n", self.named, self.all)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_instruction_is_named_once() {
+        let order = cluster_api::pb::BuildOrder { dockerfile: "FROM a\nENV b=c\nRUN d\nCMD e".to_owned(), ..Default::default() };
+        let mut transcript = Transcript::of(&Plan::of(&order).unwrap());
+        let began = |line: &str| Event { event: BuildEvent::Began.into(), line: line.to_owned(), ..Event::default() };
+        let titles = ["[internal] load metadata for a", "[1/2] FROM a", "[2/2] RUN d"];
+        let lines: String = titles.iter().flat_map(|title| transcript.take(&began(title))).collect();
+        assert_eq!(lines + &transcript.rest().concat(), "Step 1/4 : FROM a\nStep 2/4 : ENV b=c\nStep 3/4 : RUN d\nStep 4/4 : CMD e\n");
+    }
+}

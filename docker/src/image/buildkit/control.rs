@@ -1,0 +1,125 @@
+//! The calls that a client makes on one connection. Those of one build come side by side and in any order: they meet in its [`Job`].
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use futures::stream::{self, BoxStream, StreamExt as _};
+use hyper::body::Incoming;
+use prost::Message;
+use tonic::body::Body;
+use tonic::server::Grpc;
+use tonic::{Response, Status};
+use tonic_prost::ProstCodec;
+
+use super::job::Job;
+use super::messages::{Ability, Info, Nothing, Platform, Pong, Prune, Record, Release, Solve, Text, Usage, Worker, Workers};
+use crate::engine::Engine;
+use crate::image::build::lacking;
+use crate::image::{ARCHITECTURE, prune};
+use crate::wire::Fault;
+
+/// What a client may count on. With these it hands a result back, and asks nothing about its files.
+const ABILITIES: [&str; 6] = ["solve.base", "return", "proto.refarray", "importcaches", "gateway.solve.evaluate", "gateway.evaluate"];
+
+type Request = http::Request<Incoming>;
+type Reply = http::Response<Body>;
+
+/// See the module.
+pub(super) struct Control {
+    engine: Arc<Engine>,
+    /// By id. A job lives as long as one of its calls.
+    jobs: Mutex<BTreeMap<String, Weak<Job>>>,
+}
+
+impl Control {
+    pub(super) fn new(engine: Arc<Engine>) -> Self {
+        Self { engine, jobs: Mutex::default() }
+    }
+
+    pub(super) async fn answer(self: Arc<Self>, request: Request) -> Result<Reply, Infallible> {
+        let build = request.headers().get("buildkit-controlapi-buildid").and_then(|id| id.to_str().ok()).unwrap_or_default().to_owned();
+        let path = request.uri().path().to_owned();
+        let (this, build) = (&*self, build.as_str());
+        Ok(match path.trim_start_matches("/moby.buildkit.v1.") {
+            "Control/ListWorkers" => one(request, |Nothing {}| async { Ok(Workers { workers: vec![worker()] }) }).await,
+            "Control/Info" => one(request, |Nothing {}| async { Ok(Info { version: worker().version }) }).await,
+            "Control/Solve" => one(request, |solve: Solve| async move { this.job(&solve.id).run(&this.engine, solve).await }).await,
+            "Control/Status" => many(request, |Text { text }| async move { this.job(&text).status() }).await,
+            "Control/DiskUsage" => one(request, |Nothing {}| this.usage()).await,
+            "Control/Prune" => many(request, |asked| this.prune(asked)).await,
+            "frontend.LLBBridge/Ping" => one(request, |Nothing {}| async { Ok(pong()) }).await,
+            "frontend.LLBBridge/Solve" => one(request, |make| async move { this.job(build).make(make).await }).await,
+            // What has been made is whole.
+            "frontend.LLBBridge/Evaluate" => one(request, |Nothing {}| async { Ok(Nothing {}) }).await,
+            "frontend.LLBBridge/Return" => one(request, |end| async move { this.job(build).end(end).await }).await,
+            other => Status::unimplemented(lacking(other, "it builds images from Dockerfiles, as in `docker build .`").message).into_http(),
+        })
+    }
+
+    fn job(&self, id: &str) -> Arc<Job> {
+        let mut jobs = self.jobs.lock().unwrap_or_else(PoisonError::into_inner);
+        jobs.retain(|_, job| job.strong_count() > 0);
+        let job = jobs.get(id).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(Job::new()));
+        jobs.insert(id.to_owned(), Arc::downgrade(&job));
+        job
+    }
+
+    async fn usage(&self) -> Result<Usage, Fault> {
+        let things = prune::remembered(&self.engine).await?.into_iter();
+        Ok(Usage {
+            records: things.map(|one| Record { id: one.id, is_used: one.is_used, size: one.size, description: one.name }).collect(),
+        })
+    }
+
+    async fn prune(&self, asked: Prune) -> Result<BoxStream<'static, Record>, Fault> {
+        if asked.filters.iter().any(|filter| !filter.is_empty()) {
+            return Err(lacking("this filter", "prune all, or with `until`"));
+        }
+        if [asked.reserved, asked.most, asked.free] != [0; 3] {
+            return Err(prune::by_size());
+        }
+        let until = (asked.younger_nanoseconds > 0).then(|| jiff::Timestamp::now().as_second() - asked.younger_nanoseconds / 1_000_000_000);
+        let gone = prune::forget(&self.engine, until).await?;
+        Ok(stream::iter(gone).map(|(id, size)| Record { id, size, ..Record::default() }).boxed())
+    }
+}
+
+/// It has no label of a snapshotter: so buildx itself refuses several platforms, attestations and archives, and pushes through `/images`.
+fn worker() -> Worker {
+    let version = Release { package: "cluster".to_owned(), version: concat!("v", env!("CARGO_PKG_VERSION")).to_owned() };
+    let platform = Platform { architecture: ARCHITECTURE.to_owned(), os: "linux".to_owned() };
+    Worker { id: "cluster".to_owned(), platforms: vec![platform], version: Some(version) }
+}
+
+fn pong() -> Pong {
+    Pong { abilities: ABILITIES.iter().map(|id| Ability { id: (*id).to_owned(), is_enabled: true }).collect() }
+}
+
+/// Answers a call with one message.
+async fn one<Q, A, F>(request: Request, answer: impl FnOnce(Q) -> F) -> Reply
+where
+    Q: Message + Default + 'static,
+    A: Message + 'static,
+    F: Future<Output = Result<A, Fault>>,
+{
+    many(request, |asked| async { Ok(stream::iter([answer(asked).await?]).boxed()) }).await
+}
+
+/// Answers a call with a stream of messages. On the wire, one message is a stream of one.
+async fn many<Q, A, F>(request: Request, answer: impl FnOnce(Q) -> F) -> Reply
+where
+    Q: Message + Default + 'static,
+    A: Message + 'static,
+    F: Future<Output = Result<BoxStream<'static, A>, Fault>>,
+{
+    let mut answer = Some(answer);
+    let service = tower::service_fn(move |asked: tonic::Request<Q>| {
+        let answering = answer.take().map(|answer| answer(asked.into_inner()));
+        async move {
+            let answers = answering.ok_or_else(|| Status::internal("a call is answered once"))?.await;
+            Ok(Response::new(answers.map_err(|fault| Status::unknown(fault.message))?.map(Ok)))
+        }
+    });
+    Grpc::new(ProstCodec::<A, Q>::default()).server_streaming(service, request).await
+}

@@ -1,0 +1,139 @@
+//! BuildKit's messages, with the fields that are read or written here. The numbers are theirs, the names ours.
+
+use std::collections::BTreeMap;
+
+/// Messages as a table: `Name { number => field: Type [what prost calls it], }`.
+macro_rules! messages {
+    ($($(#[$doc:meta])* $name:ident { $($tag:literal => $field:ident: $type:ty [$($kind:tt)*],)* })*) => {$(
+        $(#[$doc])*
+        #[derive(Clone, PartialEq, prost::Message)]
+        pub(super) struct $name { $(#[prost($($kind)*, tag = $tag)] pub(super) $field: $type,)* }
+    )*};
+}
+
+pub(super) type Texts = BTreeMap<String, String>;
+
+messages! {
+    /// Also stands for a message of which it only counts that it is there.
+    Nothing {}
+    Text { 1 => text: String [string], }
+    Data { 1 => data: Vec<u8> [bytes = "vec"], }
+    Time {
+        1 => seconds: i64 [int64],
+        2 => nanos: i32 [int32],
+    }
+
+    Workers { 1 => workers: Vec<Worker> [message, repeated], }
+    Worker {
+        1 => id: String [string],
+        3 => platforms: Vec<Platform> [message, repeated],
+        5 => version: Option<Release> [message, optional],
+    }
+    Platform {
+        1 => architecture: String [string],
+        2 => os: String [string],
+    }
+    Info { 1 => version: Option<Release> [message, optional], }
+    Release {
+        1 => package: String [string],
+        2 => version: String [string],
+    }
+    Pong { 1 => abilities: Vec<Ability> [message, repeated], }
+    Ability {
+        1 => id: String [string],
+        2 => is_enabled: bool [bool],
+    }
+
+    /// `Control/Solve`: a build from its beginning to its image.
+    Solve {
+        1 => id: String [string],
+        2 => graph: Option<Graph> [message, optional],
+        3 => old_exporter: String [string],
+        4 => old_attributes: Texts [btree_map = "string, string"],
+        5 => session: String [string],
+        6 => frontend: String [string],
+        7 => options: Texts [btree_map = "string, string"],
+        8 => cache: Option<Cache> [message, optional],
+        12 => policy: Option<Nothing> [message, optional],
+        13 => exporters: Vec<Exporter> [message, repeated],
+        15 => policy_session: String [string],
+    }
+    Graph { 1 => steps: Vec<Vec<u8>> [bytes = "vec", repeated], }
+    Cache {
+        4 => exports: Vec<Nothing> [message, repeated],
+        5 => imports: Vec<Nothing> [message, repeated],
+    }
+    Exporter {
+        1 => kind: String [string],
+        2 => attributes: Texts [btree_map = "string, string"],
+    }
+    Solved { 1 => exported: Texts [btree_map = "string, string"], }
+
+    /// `LLBBridge/Solve`: what is to be made within a build.
+    Make {
+        1 => graph: Option<Graph> [message, optional],
+        2 => frontend: String [string],
+        3 => options: Texts [btree_map = "string, string"],
+        12 => imports: Vec<Nothing> [message, repeated],
+        13 => inputs: Vec<Nothing> [message, repeated],
+    }
+    Made { 3 => result: Option<Outcome> [message, optional], }
+    Outcome { 3 => reference: Option<Text> [message, optional], }
+    /// `LLBBridge/Return`: the client has asked for all.
+    Return { 2 => error: Option<Trouble> [message, optional], }
+    Trouble { 2 => message: String [string], }
+
+    Report {
+        1 => steps: Vec<Vertex> [message, repeated],
+        3 => lines: Vec<Log> [message, repeated],
+    }
+    Vertex {
+        1 => digest: String [string],
+        3 => name: String [string],
+        4 => is_cached: bool [bool],
+        5 => started: Option<Time> [message, optional],
+        6 => completed: Option<Time> [message, optional],
+        7 => error: String [string],
+    }
+    Log {
+        1 => vertex: String [string],
+        2 => time: Option<Time> [message, optional],
+        3 => stream: i64 [int64],
+        4 => text: Vec<u8> [bytes = "vec"],
+    }
+
+    Prune {
+        1 => filters: Vec<String> [string, repeated],
+        3 => younger_nanoseconds: i64 [int64],
+        4 => reserved: i64 [int64],
+        5 => most: i64 [int64],
+        6 => free: i64 [int64],
+    }
+    Usage { 1 => records: Vec<Record> [message, repeated], }
+    Record {
+        1 => id: String [string],
+        3 => is_used: bool [bool],
+        4 => size: u64 [uint64],
+        9 => description: String [string],
+    }
+
+    Login {
+        1 => name: String [string],
+        2 => secret: String [string],
+    }
+    /// What `FileSync/DiffCopy` has both ways.
+    Packet {
+        1 => kind: i32 [int32],
+        2 => stat: Option<Stat> [message, optional],
+        3 => file: u32 [uint32],
+        4 => data: Vec<u8> [bytes = "vec"],
+    }
+    Stat {
+        1 => path: Vec<u8> [bytes = "vec"],
+        2 => mode: u32 [uint32],
+        5 => size: u64 [uint64],
+        6 => changed_nanoseconds: i64 [int64],
+        7 => link: Vec<u8> [bytes = "vec"],
+        10 => attributes: BTreeMap<String, Vec<u8>> [btree_map = "string, bytes"],
+    }
+}

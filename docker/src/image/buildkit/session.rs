@@ -1,0 +1,109 @@
+//! A connection on which the roles are turned: the client serves, and is asked for what a build needs of it.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use cluster_image::Credentials;
+use cluster_types::DEFAULT_REGISTRY;
+use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
+use http::uri::PathAndQuery;
+use hyper::upgrade::OnUpgrade;
+use prost::Message;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tonic::client::Grpc;
+use tonic::metadata::MetadataMap;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Extensions, Request, Status, Streaming};
+use tonic_prost::ProstCodec;
+
+use super::messages::{Data, Login, Nothing, Text};
+use crate::image::login;
+use crate::image::upload::Pieces;
+use crate::wire::Fault;
+
+/// How long after its build a session may come.
+const LATE: Duration = Duration::from_secs(15);
+
+/// Those that are open, by id.
+#[derive(Default)]
+pub(in crate::image) struct Sessions(watch::Sender<BTreeMap<String, Session>>);
+
+/// See the module.
+#[derive(Clone)]
+pub(super) struct Session {
+    channel: Channel,
+    /// The same whenever this client builds from this folder; may be empty.
+    pub(super) key: String,
+}
+
+impl Sessions {
+    /// Has a session until its client is gone.
+    pub(super) async fn keep(&self, id: String, key: String, upgrade: OnUpgrade, gone: CancellationToken) {
+        let mut connection = upgrade.await.ok();
+        let dial = tower::service_fn(move |_| std::future::ready(connection.take().ok_or_else(|| io::Error::other("the session is over"))));
+        let Ok(channel) = Endpoint::from_static("http://session").connect_with_connector(dial).await else { return };
+        let is_new =
+            |all: &mut BTreeMap<String, Session>| !all.contains_key(&id) && all.insert(id.clone(), Session { channel, key }).is_none();
+        if self.0.send_if_modified(is_new) {
+            gone.cancelled().await;
+            self.0.send_modify(|all| drop(all.remove(&id)));
+        }
+    }
+
+    pub(super) async fn find(&self, id: &str) -> Result<Session, Fault> {
+        let mut all = self.0.subscribe();
+        let found = timeout(LATE, all.wait_for(|all| all.contains_key(id))).await.ok().and_then(|all| all.ok()?.get(id).cloned());
+        found.ok_or_else(|| Fault::bad("the client has opened no session for its files"))
+    }
+}
+
+impl Session {
+    /// Calls the client. On the wire, one message is a stream of one.
+    pub(super) async fn call<Q: Message + 'static, A: Message + Default + 'static>(
+        &self,
+        path: &'static str,
+        metadata: MetadataMap,
+        asked: impl Stream<Item = Q> + Send + 'static,
+    ) -> Result<Streaming<A>, Status> {
+        let mut grpc = Grpc::new(self.channel.clone());
+        grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        let request = Request::from_parts(metadata, Extensions::default(), asked);
+        Ok(grpc.streaming(request, PathAndQuery::from_static(path), ProstCodec::default()).await?.into_inner())
+    }
+
+    /// What the client has under a name, if it has that.
+    async fn ask<A: Message + Default + 'static>(&self, path: &'static str, text: String) -> Result<Option<A>, Fault> {
+        match async { self.call(path, MetadataMap::new(), stream::iter([Text { text }])).await?.message().await }.await {
+            Err(status) if [Code::NotFound, Code::Unimplemented].contains(&status.code()) => Ok(None),
+            answer => answer.map_err(broken),
+        }
+    }
+
+    pub(super) async fn secret(&self, id: &str) -> Result<Option<Vec<u8>>, Fault> {
+        Ok(self.ask("/moby.buildkit.secrets.v1.Secrets/GetSecret", id.to_owned()).await?.map(|Data { data }| data))
+    }
+
+    pub(super) async fn login(self, registry: String) -> Result<Option<Credentials>, Fault> {
+        let host = if registry == DEFAULT_REGISTRY { format!("registry-1.{registry}") } else { registry };
+        match self.ask::<Login>("/moby.filesync.v1.Auth/Credentials", host).await?.filter(|login| !login.secret.is_empty()) {
+            Some(Login { name, .. }) if name.is_empty() => Err(login::by_token()),
+            login => Ok(login.map(|Login { name, secret }| (name, secret))),
+        }
+    }
+
+    /// What the client reads from its standard input.
+    pub(super) async fn upload(&self, path: &str) -> Result<Pieces, Fault> {
+        let mut metadata = MetadataMap::new();
+        metadata.insert("urlpath", path.parse().map_err(Fault::bad)?);
+        metadata.insert("urlhost", "buildkit-session".parse().map_err(Fault::bad)?);
+        let pieces = self.call("/moby.upload.v1.Upload/Pull", metadata, stream::empty::<Nothing>()).await.map_err(broken)?;
+        Ok(pieces.map_ok(|Data { data }| data.into()).map_err(io::Error::other).boxed())
+    }
+}
+
+pub(super) fn broken(status: Status) -> Fault {
+    Fault::failed(format!("the client does not give what the build needs: {}", status.message()))
+}

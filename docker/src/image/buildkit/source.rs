@@ -1,0 +1,81 @@
+//! Where the files of a build come from: folders of the client, which are asked for what is needed of them, or an archive on its standard input.
+
+use std::path::PathBuf;
+
+use super::order::Order;
+use super::session::Session;
+use super::transfer::Wanted;
+use crate::engine::Engine;
+use crate::image::build::{self, Needs, Progress, lacking};
+use crate::image::upload::Unpacked;
+use crate::wire::Fault;
+
+/// See the module.
+pub(super) struct Source<'a> {
+    engine: &'a Engine,
+    order: &'a Order,
+    session: &'a Session,
+    /// All of them, when they came as an archive.
+    uploaded: Option<Unpacked>,
+}
+
+impl<'a> Source<'a> {
+    pub(super) async fn open(engine: &'a Engine, order: &'a Order, session: &'a Session, progress: &Progress) -> Result<Self, Fault> {
+        let uploaded = match order.upload.as_deref().map(|address| address.strip_prefix("http://buildkit-session")) {
+            None => None,
+            Some(None) => return Err(lacking("a context that the daemon is to fetch", "clone or download it, and build from the folder")),
+            Some(Some(path)) => {
+                Some(progress.step("load remote build context", async { Unpacked::of(engine, session.upload(path).await?).await }).await?)
+            }
+        };
+        Ok(Self { engine, order, session, uploaded })
+    }
+
+    /// Builds that have a folder in common get it from a session of its own.
+    async fn holder(&self, folder: &str) -> Result<Session, Fault> {
+        match self.order.sessions.get(folder) {
+            Some(id) => self.engine.images.sessions.find(id).await,
+            None => Ok(self.session.clone()),
+        }
+    }
+
+    async fn fetch(&self, folder: &'static str, paths: Vec<String>) -> Result<Unpacked, Fault> {
+        Wanted { folder, paths, left_out: Vec::new() }.fetch(self.engine, &self.holder(folder).await?).await
+    }
+
+    /// The Dockerfile, and the `.dockerignore` that is for it alone.
+    pub(super) async fn recipe(&self) -> Result<(String, Option<String>), Fault> {
+        let (name, own) = (&self.order.file, format!("{}.dockerignore", self.order.file));
+        let fetched;
+        let files = match &self.uploaded {
+            Some(files) => files,
+            None => {
+                fetched = self.fetch("dockerfile", vec![name.clone(), own.clone()]).await?;
+                &fetched
+            }
+        };
+        let missing = || Fault::missing(format!("failed to read dockerfile: open {name}: no such file or directory"));
+        Ok((build::text(files.path(), name)?.ok_or_else(missing)?, build::text(files.path(), &own)?))
+    }
+
+    /// The folder with what the steps need, and what keeps it.
+    pub(super) async fn files(self, needs: &Needs, ignored: Option<String>) -> Result<(PathBuf, Box<dyn Send>), Fault> {
+        let kept = |files: Unpacked| (files.path().to_owned(), Box::new(files) as Box<dyn Send>);
+        match self.uploaded {
+            Some(files) => return Ok(kept(files)),
+            None if needs.paths.is_empty() => return Ok(kept(Unpacked::empty(self.engine)?)),
+            None => {}
+        }
+        let ignored = match ignored {
+            Some(own) => own,
+            None => {
+                build::text(self.fetch("context", vec![".dockerignore".to_owned()]).await?.path(), ".dockerignore")?.unwrap_or_default()
+            }
+        };
+        let (wanted, holder) = (Wanted::context(&needs.paths, &ignored), self.holder("context").await?);
+        if holder.key.is_empty() {
+            return wanted.fetch(self.engine, &holder).await.map(kept);
+        }
+        wanted.renew(self.engine, &holder).await.map(|(folder, sent)| (folder, Box::new(sent) as Box<dyn Send>))
+    }
+}

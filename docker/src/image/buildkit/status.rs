@@ -1,0 +1,47 @@
+//! The steps of a build as BuildKit tells of them. A step is told whole each time that something of it changes.
+
+use std::collections::BTreeMap;
+
+use cluster_api::pb::BuildEvent;
+use futures::stream::{self, BoxStream, StreamExt as _};
+use tokio::sync::mpsc;
+
+use super::messages::{Log, Report, Time, Vertex};
+use crate::image::build::Event;
+
+/// Reports until the build is over. What is `kept` lives as long.
+pub(super) fn reports(mut events: mpsc::Receiver<Event>, kept: impl Send + 'static) -> BoxStream<'static, Report> {
+    // A client shows the steps of all its builds together, and takes two with one digest for the same.
+    let mut steps = Steps { build: cluster_client::request_id(), open: BTreeMap::new() };
+    let events = stream::poll_fn(move |context| {
+        let _ = &kept;
+        events.poll_recv(context)
+    });
+    events.map(move |event| steps.take(event)).boxed()
+}
+
+struct Steps {
+    build: String,
+    open: BTreeMap<u32, Vertex>,
+}
+
+impl Steps {
+    fn take(&mut self, event: Event) -> Report {
+        let (now, digest) = (jiff::Timestamp::now(), format!("step:{}-{}", self.build, event.step));
+        let time = Some(Time { seconds: now.as_second(), nanos: now.subsec_nanosecond() });
+        let step = match event.event() {
+            BuildEvent::Line => {
+                let line = Log { vertex: digest, time, stream: 1, text: (event.line + "\n").into_bytes() };
+                return Report { lines: vec![line], ..Report::default() };
+            }
+            BuildEvent::Began => {
+                Some(self.open.entry(event.step).or_insert(Vertex { digest, name: event.line, started: time, ..Vertex::default() }).clone())
+            }
+            end => {
+                let error = if end == BuildEvent::Failed { "it failed" } else { "" }.to_owned();
+                self.open.remove(&event.step).map(|step| Vertex { completed: time, is_cached: end == BuildEvent::Cached, error, ..step })
+            }
+        };
+        Report { steps: step.into_iter().collect(), ..Report::default() }
+    }
+}

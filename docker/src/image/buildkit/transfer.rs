@@ -1,0 +1,267 @@
+//! Files from a folder of the client. It lists all that are wanted, and sends those that are asked for by their place in that list, several at a
+//! time. Here they become a tar, so that what unpacks every other tar keeps them inside their folder.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ffi::OsStr;
+use std::io;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use cluster_build::Sent;
+use cluster_runtime::archive::Listing;
+use futures::stream::{self, StreamExt as _};
+use prost::Message as _;
+use tar::{EntryType, Header};
+use tokio::sync::mpsc;
+use tonic::Streaming;
+use tonic::metadata::MetadataMap;
+
+use super::messages::{Packet, Stat};
+use super::session::{Session, broken};
+use crate::engine::Engine;
+use crate::image::build::{clean, while_read};
+use crate::image::upload::{self, Pieces, Unpacked};
+use crate::wire::Fault;
+
+/// The kinds of packets.
+const STAT: i32 = 0;
+const ASK: i32 = 1;
+const DATA: i32 = 2;
+const END: i32 = 3;
+/// Bits of a mode as Go has them: folder, link, pipe, and all that makes something no plain file.
+const FOLDER: u32 = 1 << 31;
+const LINK: u32 = 1 << 27;
+const PIPE: u32 = 1 << 25;
+const NO_FILE: u32 = FOLDER | LINK | PIPE | 1 << 26 | 1 << 24 | 1 << 21 | 1 << 19;
+/// Files that are asked for before their turn, and their bytes: these wait in memory.
+const AHEAD: usize = 64;
+const AHEAD_BYTES: u64 = 4 << 20;
+/// Bytes of the list in memory: some 500,000 files.
+const LIST_BYTES: usize = 96 << 20;
+/// A block of a tar.
+const BLOCK: u64 = 512;
+
+/// What is wanted of a client.
+pub(super) struct Wanted {
+    /// What it calls the folder.
+    pub(super) folder: &'static str,
+    /// Paths and patterns, with what links among them lead to; none is all.
+    pub(super) paths: Vec<String>,
+    /// The patterns of a `.dockerignore`.
+    pub(super) left_out: Vec<String>,
+}
+
+impl Wanted {
+    pub(super) fn context(paths: &BTreeSet<String>, ignored: &str) -> Self {
+        let lines = ignored.trim_start_matches('\u{feff}').lines().filter(|line| !line.starts_with('#')).map(str::trim);
+        let pattern = |line: &str| line.strip_prefix('!').map_or_else(|| clean(line), |rest| format!("!{}", clean(rest.trim())));
+        let left_out = lines.map(pattern).filter(|pattern| ![".", "!."].contains(&pattern.as_str())).collect();
+        let is_all = paths.iter().any(|path| path == "." || path.contains("**"));
+        Self { folder: "context", paths: paths.iter().filter(|_| !is_all).cloned().collect(), left_out }
+    }
+
+    /// All of it, for one build.
+    pub(super) async fn fetch(&self, engine: &Engine, session: &Session) -> Result<Unpacked, Fault> {
+        Unpacked::of(engine, Transfer::begin(self, session).await?.tar(|_| false)).await
+    }
+
+    /// What has changed since the last build from that folder. Where all of it is then, and what keeps it.
+    pub(super) async fn renew(&self, engine: &Engine, session: &Session) -> Result<(PathBuf, Sent), Fault> {
+        let sent = engine.images.builder()?.sent(&format!("{} {}", session.key, self.paths.join(" "))).await.map_err(Fault::failed)?;
+        let transfer = Transfer::begin(self, session).await?;
+        let listing: Vec<u8> = transfer.files.iter().flat_map(|file| [mark(file).as_bytes(), b" ", &file.path, b"\0"].concat()).collect();
+        let (now, before) = (Listing::read(&listing), Listing::read(&sent.listing()));
+        upload::read(transfer.tar(|path| now.spares(&before, path)), move |tar| Ok((sent.renew(&listing, tar)?, sent))).await
+    }
+
+    fn metadata(&self) -> Result<MetadataMap, Fault> {
+        let mut metadata = MetadataMap::new();
+        metadata.insert("dir-name", self.folder.parse().map_err(Fault::bad)?);
+        for (key, flag, texts) in
+            [("followpaths", "followpaths-encoded", &self.paths), ("exclude-patterns", "exclude-patterns-encoded", &self.left_out)]
+        {
+            metadata.insert(flag, 1.into());
+            for text in texts {
+                metadata.append(key, form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>().parse().map_err(Fault::bad)?);
+            }
+        }
+        Ok(metadata)
+    }
+}
+
+/// What tells a file from what it was. As with BuildKit, one with the same size, mode and time is the same. Links come each time.
+fn mark(file: &Stat) -> String {
+    match file.mode & FOLDER {
+        0 if has_content(file) => format!("{}.{}.{}", file.mode, file.size, file.changed_nanoseconds),
+        0 => String::new(),
+        _ => "d".to_owned(),
+    }
+}
+
+fn has_content(file: &Stat) -> bool {
+    file.mode & NO_FILE == 0 && file.link.is_empty()
+}
+
+fn path(bytes: &[u8]) -> &Path {
+    Path::new(OsStr::from_bytes(bytes))
+}
+
+/// One call, after the list has come.
+struct Transfer {
+    ask: mpsc::Sender<Packet>,
+    packets: Streaming<Packet>,
+    files: Vec<Stat>,
+    /// What is asked for and not passed on, by its place.
+    coming: BTreeMap<u32, Coming>,
+}
+
+struct Coming {
+    /// Bytes that have not come.
+    left: u64,
+    bytes: Vec<u8>,
+    is_over: bool,
+}
+
+impl Transfer {
+    async fn begin(wanted: &Wanted, session: &Session) -> Result<Self, Fault> {
+        let (ask, mut asked) = mpsc::channel(AHEAD + 1);
+        let asked = stream::poll_fn(move |context| asked.poll_recv(context));
+        let mut packets = session.call("/moby.filesync.v1.FileSync/DiffCopy", wanted.metadata()?, asked).await.map_err(broken)?;
+        let (mut files, mut bytes) = (Vec::new(), 0);
+        while let Some(file) = next(&mut packets, STAT).await.map_err(Fault::failed)?.stat {
+            bytes += size_of::<Stat>() + file.encoded_len();
+            if bytes > LIST_BYTES {
+                return Err(Fault::bad("the build context has too many files: leave some out with a .dockerignore"));
+            }
+            files.push(file);
+        }
+        Ok(Self { ask, packets, files, coming: BTreeMap::new() })
+    }
+
+    /// The files that are not spared.
+    fn tar(mut self, is_spared: impl Fn(&Path) -> bool) -> Pieces {
+        let files = (0..).zip(std::mem::take(&mut self.files)).filter(|(_, file)| !is_spared(path(&file.path))).collect();
+        while_read(|to| async move {
+            if let Err(error) = self.pack(files, &to).await {
+                let _ = to.send(Err(error)).await;
+            }
+        })
+        .boxed()
+    }
+
+    async fn pack(&mut self, files: Vec<(u32, Stat)>, to: &mpsc::Sender<io::Result<Bytes>>) -> io::Result<()> {
+        let write = async |bytes: Vec<u8>| to.send(Ok(bytes.into())).await.map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe));
+        let mut unasked: VecDeque<(u32, u64)> =
+            files.iter().filter(|(_, file)| has_content(file)).map(|(at, file)| (*at, file.size)).collect();
+        write(header(&Stat { path: b".".to_vec(), mode: FOLDER | 0o755, ..Stat::default() })?).await?;
+        for (place, file) in &files {
+            write(header(file)?).await?;
+            if has_content(file) {
+                self.ask_ahead(&mut unasked).await?;
+                while let Some(piece) =
+                    self.piece(*place).await.map_err(|error| io::Error::other(format!("{}: {error}", path(&file.path).display())))?
+                {
+                    write(piece).await?;
+                }
+                write(vec![0; usize::try_from(file.size.wrapping_neg() % BLOCK).unwrap_or_default()]).await?;
+            }
+        }
+        self.ask.send(Packet { kind: END, ..Packet::default() }).await.map_err(io::Error::other)?;
+        next(&mut self.packets, END).await?;
+        write(vec![0; 1024]).await
+    }
+
+    /// A large file is asked for alone, when it is its turn: its bytes do not wait.
+    async fn ask_ahead(&mut self, unasked: &mut VecDeque<(u32, u64)>) -> io::Result<()> {
+        let mut bytes = self.coming.values().fold(0_u64, |sum, file| sum.saturating_add(file.left + file.bytes.len() as u64));
+        while let Some((place, size)) = unasked
+            .pop_front_if(|(_, size)| self.coming.is_empty() || (self.coming.len() < AHEAD && bytes.saturating_add(*size) <= AHEAD_BYTES))
+        {
+            bytes = bytes.saturating_add(size);
+            self.coming.insert(place, Coming { left: size, bytes: Vec::new(), is_over: false });
+            self.ask.send(Packet { kind: ASK, file: place, ..Packet::default() }).await.map_err(io::Error::other)?;
+        }
+        Ok(())
+    }
+
+    /// The next bytes of a file; none at its end.
+    async fn piece(&mut self, place: u32) -> io::Result<Option<Vec<u8>>> {
+        // A client sends nothing of a file that it may not open.
+        let changed = || io::Error::other("the client cannot read it, or it changed while it was sent");
+        loop {
+            let file = self.coming.get_mut(&place).ok_or_else(changed)?;
+            if !file.bytes.is_empty() {
+                return Ok(Some(std::mem::take(&mut file.bytes)));
+            }
+            if file.is_over {
+                return self.coming.remove(&place).filter(|file| file.left == 0).map(|_| None).ok_or_else(changed);
+            }
+            let packet = next(&mut self.packets, DATA).await?;
+            let file = self.coming.get_mut(&packet.file).ok_or_else(changed)?;
+            file.left = file.left.checked_sub(packet.data.len() as u64).ok_or_else(|| io::Error::other("a file grew while it was sent"))?;
+            file.is_over = packet.data.is_empty();
+            file.bytes.extend(packet.data);
+        }
+    }
+}
+
+/// The next packet, which is of this kind unless the client has failed.
+async fn next(packets: &mut Streaming<Packet>, kind: i32) -> io::Result<Packet> {
+    match packets.message().await.map_err(|status| io::Error::other(broken(status).message))? {
+        Some(packet) if packet.kind == kind => Ok(packet),
+        Some(packet) => Err(io::Error::other(format!("the client cannot send its files: {}", String::from_utf8_lossy(&packet.data)))),
+        None => Err(io::Error::other("the client has stopped sending its files")),
+    }
+}
+
+/// What stands before the content of a file in a tar. Sockets and devices stay behind, as in every build.
+fn header(file: &Stat) -> io::Result<Vec<u8>> {
+    let kind = match file.mode & NO_FILE {
+        0 if file.link.is_empty() => EntryType::Regular,
+        0 => EntryType::Link,
+        FOLDER => EntryType::Directory,
+        LINK => EntryType::Symlink,
+        PIPE => EntryType::Fifo,
+        _ => return Ok(Vec::new()),
+    };
+    let special = [(23, 0o4000), (22, 0o2000), (20, 0o1000)].iter().filter(|(bit, _)| file.mode >> bit & 1 == 1).map(|(_, mode)| mode);
+    let (mut header, mut tar) = (Header::new_gnu(), tar::Builder::new(Vec::new()));
+    header.set_entry_type(kind);
+    header.set_mode(file.mode & 0o777 | special.sum::<u32>());
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_size(if has_content(file) { file.size } else { 0 });
+    header.set_mtime(u64::try_from(file.changed_nanoseconds / 1_000_000_000).unwrap_or_default());
+    // The only attribute that COPY takes along.
+    if let Some(rights) = file.attributes.get("security.capability") {
+        tar.append_pax_extensions([("SCHILY.xattr.security.capability", rights.as_slice())])?;
+    }
+    match kind {
+        EntryType::Link | EntryType::Symlink => tar.append_link(&mut header, path(&file.path), path(&file.link))?,
+        _ => tar.append_data(&mut header, path(&file.path), io::empty())?,
+    }
+    Ok(std::mem::take(tar.get_mut()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_header_says_what_go_says() {
+        let file =
+            Stat { path: "long/".repeat(40).into_bytes().into_iter().chain(*b"f").collect(), mode: 1 << 23 | 0o750, ..Stat::default() };
+        let bytes = header(&file).unwrap();
+        let mut tar = tar::Archive::new(bytes.as_slice());
+        let entry = tar.entries().unwrap().next().unwrap().unwrap();
+        assert_eq!((entry.path_bytes().to_vec(), entry.header().mode().unwrap()), (file.path, 0o4750));
+        assert!(header(&Stat { path: b"../out".to_vec(), ..Stat::default() }).is_err());
+    }
+
+    #[test]
+    fn the_client_gets_the_patterns_of_a_dockerignore() {
+        let wanted = Wanted::context(&[".".to_owned(), "a".to_owned()].into(), "# no\n\n/a/./b/\n! c \n");
+        assert_eq!((wanted.paths, wanted.left_out), (vec![], vec!["a/b".to_owned(), "!c".to_owned()]));
+    }
+}

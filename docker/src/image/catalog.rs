@@ -1,0 +1,216 @@
+//! The images of this host and of the cluster as one list, one entry for each id. A tag that both have means what it means to the cluster, so
+//! every host gives the same id for it. Nothing is fetched for that but configurations.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use cluster_api::pb;
+use cluster_image::Image;
+use cluster_types::ImageRef;
+use cluster_types::manifest::REGISTRY_PORT;
+use futures::StreamExt as _;
+use serde_json::Value;
+
+use super::parsed;
+use crate::engine::Engine;
+use crate::wire::Fault;
+
+/// Configurations that are fetched at the same time.
+const PARALLEL: usize = 8;
+
+/// See the module.
+pub(super) struct Catalog {
+    /// The newest first.
+    pub(super) entries: Vec<Entry>,
+}
+
+/// One image.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Entry {
+    pub(super) id: String,
+    pub(super) tags: BTreeSet<ImageRef>,
+    /// The tags that are the cluster's.
+    pub(super) shared: BTreeSet<ImageRef>,
+    /// Its repositories, each with the digest that it has there.
+    pub(super) digests: BTreeSet<ImageRef>,
+    /// The digests of its manifests in this host's store; none when only the cluster has it.
+    pub(super) here: Vec<String>,
+    /// Seconds since the epoch.
+    pub(super) created: i64,
+    /// Unpacked when it is here, else packed.
+    pub(super) size: u64,
+    pub(super) labels: BTreeMap<String, String>,
+}
+
+/// What the images that only the cluster has say of themselves, by id. That never changes.
+#[derive(Default)]
+pub(super) struct Configurations(Mutex<BTreeMap<String, Arc<Value>>>);
+
+impl Configurations {
+    fn known(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Value>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Catalog {
+    /// Enough to find an image. While no manager answers it has those of this host.
+    pub(super) async fn read(engine: &Engine) -> Result<Self, Fault> {
+        let store = engine.images.store()?;
+        let kept = engine.local()?.list_images(pb::ListImagesRequest {}).await?.into_inner().kept;
+        let catalog = Self::merged(&store.list(), &kept);
+        let afar: BTreeSet<&String> = catalog.entries.iter().filter(|entry| entry.here.is_empty()).map(|entry| &entry.id).collect();
+        engine.images.configurations.known().retain(|id, _| afar.contains(id));
+        Ok(catalog)
+    }
+
+    /// The same, with time and labels of the images that are not here.
+    pub(super) async fn described(engine: &Engine) -> Result<Self, Fault> {
+        let described = futures::stream::iter(Self::read(engine).await?.entries).map(|entry| entry.described(engine));
+        let mut entries: Vec<Entry> = described.buffered(PARALLEL).collect().await;
+        entries.sort_by_key(|entry| -entry.created);
+        Ok(Self { entries })
+    }
+
+    fn merged(images: &[Image], kept: &[pb::KeptImage]) -> Self {
+        let mut entries: BTreeMap<String, Entry> = BTreeMap::new();
+        let shared: Vec<(ImageRef, &pb::KeptImage)> = kept.iter().filter_map(|kept| Some((name(kept, images)?, kept))).collect();
+        let taken: BTreeSet<&ImageRef> = shared.iter().map(|(name, _)| name).collect();
+        for image in images {
+            let entry = entries.entry(image.id.clone()).or_insert_with(|| Entry::of(image));
+            entry.here.push(image.digest.clone());
+            for name in image.names.iter().filter_map(|name| name.parse::<ImageRef>().ok()).filter(|name| !taken.contains(name)) {
+                entry.name(name, image.index.as_ref().unwrap_or(&image.digest));
+            }
+        }
+        for (name, kept) in &shared {
+            // A choice of images has no id but that of the one for this host.
+            let chosen = || images.iter().find(|image| image.index.as_ref() == Some(&kept.digest)).map_or(&kept.digest, |image| &image.id);
+            let id = if kept.id.is_empty() { chosen() } else { &kept.id };
+            let created = i64::try_from(kept.pushed_ms / 1000).unwrap_or_default();
+            let entry = entries.entry(id.clone()).or_insert_with(|| Entry { id: id.clone(), created, size: kept.size, ..Entry::default() });
+            entry.shared.insert(name.clone());
+            entry.name(name.clone(), &kept.digest);
+        }
+        Self { entries: entries.into_values().collect() }
+    }
+
+    /// The image that a name, a digest, an id or the beginning of one means.
+    pub(super) fn find(&self, text: &str) -> Result<&Entry, Fault> {
+        let digits = text.strip_prefix("sha256:").unwrap_or(text);
+        let is_id = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let name = parsed(text);
+        if let Some(entry) = name.as_ref().ok().and_then(|name| self.entries.iter().find(|entry| entry.is_called(name))) {
+            return Ok(entry);
+        }
+        let mut fitting = self.entries.iter().filter(|entry| is_id && entry.id.trim_start_matches("sha256:").starts_with(digits));
+        match (fitting.next(), fitting.next()) {
+            (Some(entry), None) => Ok(entry),
+            (Some(_), Some(_)) => Err(Fault::bad(format!("{text} is ambiguous: give more digits of the id"))),
+            (None, _) if text.starts_with("sha256:") || digits.len() == 64 => Err(Fault::missing(format!("No such image: {text}"))),
+            (None, _) => Err(Fault::missing(format!("No such image: {}", name?.familiar()))),
+        }
+    }
+
+    /// All tags of a name's repository.
+    pub(super) fn tags_of(&self, name: &ImageRef) -> Vec<ImageRef> {
+        let tags = self.entries.iter().flat_map(|entry| &entry.tags);
+        tags.filter(|tag| (&tag.registry, &tag.repository) == (&name.registry, &name.repository)).cloned().collect()
+    }
+}
+
+impl Entry {
+    fn of(image: &Image) -> Self {
+        let created = seconds(image.created.as_deref().unwrap_or_default());
+        Self { id: image.id.clone(), created, size: image.size, labels: image.config.labels.clone(), ..Self::default() }
+    }
+
+    fn name(&mut self, name: ImageRef, digest: &str) {
+        self.digests.insert(ImageRef { tag: None, digest: name.digest.clone().or_else(|| Some(digest.to_owned())), ..name.clone() });
+        self.tags.extend(Some(name).filter(|name| name.digest.is_none()));
+    }
+
+    fn is_called(&self, name: &ImageRef) -> bool {
+        match &name.digest {
+            None => self.tags.contains(name),
+            Some(digest) => *digest == self.id || self.here.contains(digest) || self.digests.iter().any(|has| has.digest == name.digest),
+        }
+    }
+
+    /// What the daemon finds it by.
+    pub(super) fn reference(&self) -> String {
+        self.here.first().cloned().or_else(|| self.shared.first().map(ToString::to_string)).unwrap_or_default()
+    }
+
+    async fn described(mut self, engine: &Engine) -> Self {
+        if let Some(config) = self.afar(engine).await {
+            self.created = seconds(config["created"].as_str().unwrap_or_default());
+            self.labels = serde_json::from_value(config["config"]["Labels"].clone()).unwrap_or_default();
+        }
+        self
+    }
+
+    /// What it says of itself, when only the cluster has it, and gives that now.
+    pub(super) async fn afar(&self, engine: &Engine) -> Option<Arc<Value>> {
+        let name = self.digests.first().filter(|_| self.here.is_empty())?;
+        if let Some(known) = engine.images.configurations.known().get(&self.id) {
+            return Some(Arc::clone(known));
+        }
+        let own = ImageRef { registry: own_registry(), repository: name.own_repository(), ..name.clone() };
+        let config = engine.images.store().ok()?.survey(&own, None).await.ok()?.config?;
+        let config: Arc<Value> = Arc::new(serde_json::from_slice(&config).ok()?);
+        engine.images.configurations.known().insert(self.id.clone(), Arc::clone(&config));
+        Some(config)
+    }
+}
+
+/// What a tag of the cluster is called here. One that nobody vouches for has its plain name only on the host that has set it.
+fn name(kept: &pb::KeptImage, images: &[Image]) -> Option<ImageRef> {
+    // The cluster writes the port of a registry behind `_`.
+    let port = kept.name.split_once('/').and_then(|(host, rest)| Some((host.rsplit_once('_')?, rest)));
+    let port = port.filter(|((host, port), _)| (host.contains('.') || *host == "localhost") && port.parse::<u16>().is_ok());
+    let plain = port.map_or_else(|| kept.name.clone(), |((host, port), rest)| format!("{host}:{port}/{rest}")).parse::<ImageRef>().ok();
+    let is_here = |name: &ImageRef| images.iter().any(|image| image.digest == kept.digest && image.names.contains(&name.to_string()));
+    plain.filter(|name| !kept.loose || is_here(name)).or_else(|| format!("{}/{}", own_registry(), kept.name).parse().ok())
+}
+
+fn own_registry() -> String {
+    format!("localhost:{REGISTRY_PORT}")
+}
+
+/// A time by RFC 3339 in seconds since the epoch; zero when it is none.
+pub(super) fn seconds(time: &str) -> i64 {
+    time.parse::<jiff::Timestamp>().map_or(0, jiff::Timestamp::as_second)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn digest(digit: char) -> String {
+        format!("sha256:{}", digit.to_string().repeat(64))
+    }
+
+    fn image(id: char, names: &[&str]) -> Image {
+        let names = names.iter().map(|name| parsed(name).unwrap().to_string()).collect();
+        let (config, layers) = (Default::default(), Vec::new());
+        Image { id: digest(id), names, digest: digest('f'), index: None, created: None, size: 1, config, layers }
+    }
+
+    fn kept(name: &str, id: char, loose: bool) -> pb::KeptImage {
+        pb::KeptImage { name: name.to_owned(), id: digest(id), digest: digest('f'), loose, ..Default::default() }
+    }
+
+    #[test]
+    fn a_tag_means_what_it_means_to_the_cluster() {
+        let kept = [kept("web:1", '2', false), kept("mine:1", '1', true), kept("his:1", '3', true), kept("a.example_5000/b:1", '3', false)];
+        let catalog = Catalog::merged(&[image('1', &["web:1", "mine:1"])], &kept);
+        let id = |text| catalog.find(text).map(|entry| entry.id.clone()).map_err(|fault| fault.message);
+        assert_eq!(
+            ["web:1", "mine:1", "localhost:4750/his:1", "a.example:5000/b:1", "222"].map(id),
+            ['2', '1', '3', '3', '2'].map(digest).map(Ok)
+        );
+        assert_eq!(id("his:1"), Err("No such image: his:1".to_owned()));
+        assert_eq!(id("web"), Err("No such image: web:latest".to_owned()));
+        assert_eq!(catalog.find("111").unwrap().tags.len(), 1);
+    }
+}

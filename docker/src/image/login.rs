@@ -1,0 +1,109 @@
+//! Who a client is to a registry. It is used for that one call, and kept nowhere. Without it, what `cluster login` has left is used.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use cluster_image::Credentials;
+use cluster_types::DEFAULT_REGISTRY;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use super::refusal;
+use crate::engine::Engine;
+use crate::wire::{Answer, Call, Fault, reply};
+
+/// Clients differ in their capitals, and send null for what they lack.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Login {
+    #[serde(alias = "Username")]
+    username: Option<String>,
+    #[serde(alias = "Password")]
+    password: Option<String>,
+    /// Both of these, in base64.
+    auth: Option<String>,
+    #[serde(alias = "ServerAddress")]
+    serveraddress: Option<String>,
+    #[serde(alias = "IdentityToken")]
+    identitytoken: Option<String>,
+    #[serde(alias = "RegistryToken")]
+    registrytoken: Option<String>,
+}
+
+impl Login {
+    /// Those of a pull or push.
+    pub(super) fn of(call: &Call) -> Result<Option<Credentials>, Fault> {
+        header::<Self>(call, "X-Registry-Auth")?.credentials()
+    }
+
+    /// Those of a build, by registry.
+    pub(super) fn all_of(call: &Call) -> Result<BTreeMap<String, Self>, Fault> {
+        let all: BTreeMap<String, Self> = header(call, "X-Registry-Config")?;
+        Ok(all.into_iter().map(|(address, login)| (registry(&address), login)).collect())
+    }
+
+    pub(super) fn credentials(&self) -> Result<Option<Credentials>, Fault> {
+        let given = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
+        let joined = || {
+            let text = String::from_utf8(decode(self.auth.as_ref()?)?).ok()?;
+            text.split_once(':').map(|(name, password)| (name.to_owned(), password.to_owned()))
+        };
+        match given(&self.username).zip(given(&self.password)).or_else(joined) {
+            None if given(&self.identitytoken).or(given(&self.registrytoken)).is_some() => Err(by_token()),
+            credentials => Ok(credentials),
+        }
+    }
+}
+
+pub(super) fn by_token() -> Fault {
+    Fault::refused("a registry's identity token cannot be used here: `docker login` with a name and a password or an access token")
+}
+
+/// Asks the registry whether it lets somebody in.
+pub(super) async fn check(engine: &Arc<Engine>, mut call: Call) -> Answer {
+    let login: Login = call.json().await?;
+    let credentials = login.credentials()?.ok_or_else(|| Fault::bad("a name and a password are needed"))?;
+    let registry = registry(login.serveraddress.as_deref().unwrap_or_default());
+    engine.images.store()?.enter(&registry, credentials).await.map_err(|error| match error {
+        cluster_image::ImageError::NotAuthorised { reason, .. } => {
+            Fault::new(http::StatusCode::UNAUTHORIZED, format!("login attempt to {registry} failed: {reason}"))
+        }
+        error => refusal(error),
+    })?;
+    reply::json(&json!({ "Status": "Login Succeeded", "IdentityToken": "" }))
+}
+
+fn header<T: DeserializeOwned + Default>(call: &Call, name: &str) -> Result<T, Fault> {
+    let read = decode(call.header(name)).and_then(|bytes| if bytes.is_empty() { Some(None) } else { serde_json::from_slice(&bytes).ok() });
+    Ok(read.ok_or_else(|| Fault::bad(format!("invalid {name} header: it is no JSON in base64")))?.unwrap_or_default())
+}
+
+/// Base64 of either alphabet.
+fn decode(text: &str) -> Option<Vec<u8>> {
+    URL_SAFE_NO_PAD.decode(text.trim_end_matches('=').replace('+', "-").replace('/', "_")).ok()
+}
+
+/// The registry of an address, as names of images have it.
+fn registry(address: &str) -> String {
+    let host = address.split_once("://").map_or(address, |(_, rest)| rest).split('/').next().unwrap_or_default();
+    let is_default = matches!(host.strip_suffix(DEFAULT_REGISTRY), Some("index." | "registry-1."));
+    if host.is_empty() || is_default { DEFAULT_REGISTRY } else { host }.to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_login_has_several_forms() {
+        let read = |text| serde_json::from_str::<Login>(text).unwrap().credentials();
+        let both = Ok(Some(("a".to_owned(), "b:c".to_owned())));
+        assert_eq!([r#"{"Username":"a","password":"b:c","email":null}"#, r#"{"auth":"YTpiOmM="}"#].map(read), [both.clone(), both]);
+        assert_eq!((read("{}"), read(r#"{"identitytoken":"t"}"#)), (Ok(None), Err(by_token())));
+        assert_eq!(registry(&format!("https://index.{DEFAULT_REGISTRY}/v1/")), registry(""));
+        assert_eq!(registry("a.example:5000"), "a.example:5000");
+    }
+}

@@ -1,0 +1,116 @@
+//! Fetches an image for this host, or only asks what it is. The cluster is asked before the registry that the name says.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cluster_image::{Credentials, ImageError, PullProgress};
+use cluster_types::ImageRef;
+use futures::{StreamExt as _, stream};
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+
+use super::build::while_read;
+use super::login::Login;
+use super::{failure, is_bare, named, parsed, refusal, repository, short, tell};
+use crate::engine::Engine;
+use crate::wire::{Answer, Call, Fault, reply};
+
+/// Steps that may wait for a slow reader. One that he misses is made up by a later one.
+const WAITING: usize = 256;
+
+type Line = Result<Value, Fault>;
+
+pub(super) async fn pull(engine: &Arc<Engine>, call: Call) -> Answer {
+    let name = named(call.text("fromImage"), call.text("tag"))?;
+    if call.text("tag").is_empty() && is_bare(call.text("fromImage")) {
+        return Err(Fault::refused(format!("all tags of a repository are not pulled at once: name one, as in {}", name.familiar())));
+    }
+    let (engine, credentials, wanted) = (Arc::clone(engine), Login::of(&call)?, name.clone());
+    let mut lines = while_read(|say| async move {
+        if let Err(fault) = fetch(&engine, &wanted, credentials, &say).await {
+            let _ = say.send(Err(fault)).await;
+        }
+    });
+    // Until the registry has the image, a failure has a status of its own.
+    let Some(first) = call.gone.run_until_cancelled(lines.next()).await.flatten().transpose()? else { return reply::done() };
+    let head = json!({ "status": format!("Pulling from {}", name.repository), "id": name.digest.or(name.tag) });
+    reply::objects(stream::iter([head, first]).chain(lines.map(|line| line.unwrap_or_else(|fault| failure(&fault)))))
+}
+
+async fn fetch(engine: &Engine, name: &ImageRef, credentials: Option<Credentials>, say: &mpsc::Sender<Line>) -> Result<(), Fault> {
+    let store = engine.images.store()?;
+    let before = store.resolve(&name.to_string()).map(|image| image.id);
+    let (report, mut steps) = mpsc::channel(WAITING);
+    let mut pulling = std::pin::pin!(store.pull(name, credentials, move |step| drop(report.try_send(step))));
+    let mut layers = Layers::default();
+    let image = loop {
+        tokio::select! {
+            biased;
+            Some(step) = steps.recv() => all(say, layers.take(step)).await,
+            image = &mut pulling => break image.map_err(|error| missing(name, error))?,
+        }
+    };
+    tell(engine, "pull", &name.familiar(), &repository(name));
+    let outcome = if before.as_ref() == Some(&image.id) { "Image is up to date" } else { "Downloaded newer image" };
+    let end = [format!("Digest: {}", image.index.unwrap_or(image.digest)), format!("Status: {outcome} for {}", name.familiar())];
+    all(say, layers.0.iter().map(|id| layer(id, "Pull complete")).chain(end.map(|status| json!({ "status": status }))).collect()).await;
+    Ok(())
+}
+
+async fn all(say: &mpsc::Sender<Line>, lines: Vec<Value>) {
+    for line in lines {
+        let _ = say.send(Ok(line)).await;
+    }
+}
+
+/// The parts that are being fetched.
+#[derive(Default)]
+struct Layers(BTreeSet<String>);
+
+impl Layers {
+    /// What docker says of a step.
+    fn take(&mut self, step: PullProgress) -> Vec<Value> {
+        match step {
+            PullProgress::Manifest => Vec::new(),
+            PullProgress::Present { digest } => vec![layer(&digest, "Already exists")],
+            PullProgress::Unpacking => self.0.iter().map(|digest| layer(digest, "Download complete")).collect(),
+            PullProgress::Downloading { digest, .. } if self.0.insert(digest.clone()) => vec![layer(&digest, "Pulling fs layer")],
+            PullProgress::Downloading { digest, received, total } => {
+                vec![json!({ "status": "Downloading", "id": short(&digest), "progressDetail": { "current": received, "total": total } })]
+            }
+        }
+    }
+}
+
+fn layer(digest: &str, status: &str) -> Value {
+    json!({ "status": status, "id": short(digest), "progressDetail": {} })
+}
+
+/// Clients look for these words.
+fn missing(name: &ImageRef, error: ImageError) -> Fault {
+    match error {
+        ImageError::NotFound { .. } => Fault::missing(format!("manifest for {} not found: manifest unknown: {error}", name.familiar())),
+        ImageError::NotAuthorised { reason, .. } => {
+            let name = repository(name);
+            Fault::missing(format!("pull access denied for {name}, repository does not exist or may require 'docker login': {reason}"))
+        }
+        error => refusal(error),
+    }
+}
+
+/// What a name means now, and for which platforms: clients pin services by it.
+pub(super) async fn distribution(engine: &Arc<Engine>, call: Call) -> Answer {
+    let name = parsed(&call.object)?;
+    let found = engine.images.store()?.survey(&name, Login::of(&call)?).await.map_err(|error| missing(&name, error))?;
+    let manifest: Value = serde_json::from_slice(&found.manifest).map_err(Fault::failed)?;
+    let (platforms, usual): (Vec<Value>, _) = match found.config {
+        None => (manifest["manifests"].as_array().into_iter().flatten().map(|one| one["platform"].clone()).collect(), "index"),
+        Some(config) => {
+            let config: Value = serde_json::from_slice(&config).map_err(Fault::failed)?;
+            (vec![json!({ "architecture": config["architecture"], "os": config["os"] })], "manifest")
+        }
+    };
+    let media_type = manifest["mediaType"].as_str().map_or_else(|| format!("application/vnd.oci.image.{usual}.v1+json"), str::to_owned);
+    let descriptor = json!({ "mediaType": media_type, "digest": found.digest, "size": found.manifest.len() });
+    reply::json(&json!({ "Descriptor": descriptor, "Platforms": Vec::from_iter(platforms.iter().filter(|one| one.is_object())) }))
+}

@@ -1,0 +1,97 @@
+//! Takes a name away, from this host and from the cluster, and with its last name the image from this host. Services keep what they run: their
+//! specs name content.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cluster_api::pb;
+use cluster_image::ImageStore;
+use cluster_types::ImageRef;
+use http::StatusCode;
+use serde_json::{Value, json};
+
+use super::catalog::{Catalog, Entry};
+use super::{parsed, refusal, repository, short, tell};
+use crate::engine::Engine;
+use crate::wire::{Answer, Call, Fault, reply};
+
+pub(super) async fn remove(engine: &Arc<Engine>, call: Call) -> Answer {
+    let catalog = Catalog::read(engine).await?;
+    let entry = catalog.find(&call.object)?;
+    let is_used = used(engine.images.store()?).contains(&entry.id);
+    let (names, goes) = judge(entry, &call.object, is_used, call.flag("force"))?;
+    let mut done = Vec::new();
+    for name in &names {
+        untag(engine, entry, name).await?;
+        done.push(json!({ "Untagged": name.familiar() }));
+    }
+    if goes {
+        done.push(delete(engine, entry).await?.0);
+    }
+    reply::json(&json!(done))
+}
+
+/// The names that go, and whether the image does.
+fn judge(entry: &Entry, asked: &str, is_used: bool, is_forced: bool) -> Result<(Vec<ImageRef>, bool), Fault> {
+    let (id, tags) = (short(&entry.id), Vec::from_iter(entry.tags.iter().cloned()));
+    let conflict = |what: String| Err(Fault::conflict(format!("conflict: unable to {what}")));
+    match parsed(asked).ok().filter(|name| entry.tags.contains(name) || name.digest.is_some()) {
+        Some(name) if tags.iter().any(|other| *other != name) => Ok((vec![name], false)),
+        Some(_) if is_used && !is_forced => {
+            conflict(format!("remove repository reference \"{asked}\" (must force) - a container is using its referenced image {id}"))
+        }
+        Some(name) => Ok((vec![name], !is_used)),
+        None if is_used => conflict(format!("delete {id} (cannot be forced) - image is being used by a container: remove that first")),
+        None if !is_forced && tags.iter().map(repository).collect::<BTreeSet<_>>().len() > 1 => {
+            conflict(format!("delete {id} (must be forced) - image is referenced in multiple repositories"))
+        }
+        None => Ok((tags, true)),
+    }
+}
+
+/// The ids of the images that containers or builds of this host hold.
+pub(super) fn used(store: &ImageStore) -> BTreeSet<String> {
+    store.holdings().things.into_iter().filter(|thing| thing.is_used).map(|thing| thing.id).collect()
+}
+
+async fn untag(engine: &Engine, entry: &Entry, name: &ImageRef) -> Result<(), Fault> {
+    engine.images.store()?.untag(name).await.map_err(refusal)?;
+    // This host has the name no more, so the daemon takes it from the cluster alone. A digest would still mean the image here.
+    if name.digest.is_none() {
+        match engine.local()?.remove_image(pb::RemoveImageRequest { reference: name.to_string() }).await.map_err(Fault::from) {
+            Err(fault) if fault.status != StatusCode::NOT_FOUND => return Err(fault),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    tell(engine, "untag", &entry.id, &entry.id);
+    Ok(())
+}
+
+/// Removes what this host has of an image. What is said of that, and the bytes that are free.
+pub(super) async fn delete(engine: &Engine, entry: &Entry) -> Result<(Value, u64), Fault> {
+    let mut freed = 0;
+    for digest in &entry.here {
+        freed += engine.images.store()?.remove(digest).await.map_err(refusal)?.freed;
+    }
+    tell(engine, "delete", &entry.id, &entry.id);
+    Ok((json!({ "Deleted": entry.id }), freed))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_image_goes_with_its_last_name_unless_it_is_used() {
+        let judged = |tags: &[&str], asked, is_used, is_forced| {
+            let entry =
+                Entry { id: "sha256:abc".to_owned(), tags: tags.iter().map(|tag| tag.parse().unwrap()).collect(), ..Entry::default() };
+            judge(&entry, asked, is_used, is_forced).map(|(names, goes)| (names.len(), goes)).ok()
+        };
+        assert_eq!(judged(&["a", "b"], "a", true, false), Some((1, false)));
+        assert_eq!(judged(&["a"], "a", false, false), Some((1, true)));
+        assert_eq!((judged(&["a"], "a", true, false), judged(&["a"], "a", true, true)), (None, Some((1, false))));
+        assert_eq!((judged(&["a", "b"], "abc", false, false), judged(&["a", "b"], "abc", false, true)), (None, Some((2, true))));
+        assert_eq!((judged(&["a:1", "a:2"], "abc", false, false), judged(&["a"], "abc", true, true)), (Some((2, true)), None));
+    }
+}

@@ -1,0 +1,153 @@
+//! Images in docker's words: the list, one of them, and how it was made.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cluster_api::pb;
+use cluster_types::ImageRef;
+use serde_json::{Value, json};
+
+use super::catalog::{Catalog, Entry, seconds};
+use super::{prune, refusal, repository};
+use crate::endpoints::Access;
+use crate::engine::Engine;
+use crate::wire::{Answer, Call, Fault, Version, reply};
+
+pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
+    let filters = call.filters(&["before", "dangling", "label", "label!", "reference", "since", "until"])?;
+    let catalog = Catalog::described(engine).await?;
+    let times = |key| filters.values(key).iter().map(|other| Ok(catalog.find(other)?.created)).collect::<Result<Vec<_>, Fault>>();
+    let before = times("before")?.into_iter().chain(prune::until(&filters)?).min().unwrap_or(i64::MAX);
+    let (since, dangling) = (times("since")?.into_iter().max().unwrap_or(i64::MIN), filters.flag("dangling")?);
+    // Before 1.41 the name had a parameter of its own.
+    let patterns = [filters.values("reference"), &call.texts("filter")].concat();
+    let fitting = catalog.entries.iter().filter(|entry| {
+        let is_in_time = since < entry.created && entry.created < before;
+        is_in_time && filters.allows_labels(&entry.labels) && dangling.is_none_or(|dangling| dangling == entry.tags.is_empty())
+    });
+    let items = fitting.filter_map(|entry| narrowed(entry.clone(), &patterns)).map(|entry| aged(item(&entry), call.version));
+    reply::json(&items.collect())
+}
+
+/// An image with the names that fit one of the patterns, if any does.
+fn narrowed(mut entry: Entry, patterns: &[String]) -> Option<Entry> {
+    if patterns.is_empty() {
+        return Some(entry);
+    }
+    let is_wanted = |name: &ImageRef| patterns.iter().any(|pattern| fits(pattern, &name.familiar()) || fits(pattern, &repository(name)));
+    entry.tags.retain(is_wanted);
+    entry.digests.retain(is_wanted);
+    (!entry.tags.is_empty() || !entry.digests.is_empty()).then_some(entry)
+}
+
+/// No star reaches over a slash.
+fn fits(pattern: &str, name: &str) -> bool {
+    let (patterns, parts) = (pattern.split('/'), name.split('/'));
+    patterns.clone().count() == parts.clone().count() && patterns.zip(parts).all(|(pattern, part)| cluster_dockerfile::fits(pattern, part))
+}
+
+/// An item of the list. What is not counted is -1.
+pub(super) fn item(entry: &Entry) -> Value {
+    json!({
+        "Id": entry.id, "ParentId": "", "RepoTags": names(&entry.tags), "RepoDigests": names(&entry.digests), "Created": entry.created,
+        "Size": entry.size, "SharedSize": -1, "Containers": -1, "Labels": entry.labels,
+    })
+}
+
+/// An item as older clients know it.
+fn aged(mut item: Value, version: Version) -> Value {
+    if version < Version(44) {
+        item["VirtualSize"] = item["Size"].clone();
+    }
+    if version < Version(43) && item["RepoTags"] == json!([]) && item["RepoDigests"] == json!([]) {
+        (item["RepoTags"], item["RepoDigests"]) = (json!(["<none>:<none>"]), json!(["<none>@<none>"]));
+    }
+    item
+}
+
+fn names(names: &BTreeSet<ImageRef>) -> Vec<String> {
+    names.iter().map(ImageRef::familiar).collect()
+}
+
+pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
+    let catalog = Catalog::read(engine).await?;
+    let entry = catalog.find(&call.object)?;
+    let (id, config) = match entry.afar(engine).await {
+        Some(config) => (entry.id.clone(), Value::clone(&config)),
+        None => brought(engine, entry).await.map(|(id, config, _)| (id, config))?,
+    };
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let comment = config["history"].as_array().and_then(|steps| steps.last()).map(|step| text(&step["comment"]));
+    let mut object = json!({
+        "Id": id, "RepoTags": names(&entry.tags), "RepoDigests": names(&entry.digests), "Parent": "", "Comment": comment.unwrap_or_default(),
+        "Created": text(&config["created"]), "DockerVersion": text(&config["docker_version"]), "Author": text(&config["author"]),
+        "Config": settings(&config["config"], call.access), "Architecture": text(&config["architecture"]), "Os": text(&config["os"]),
+        "Size": entry.size, "GraphDriver": { "Name": "overlayfs", "Data": null },
+        "RootFS": { "Type": "layers", "Layers": config["rootfs"]["diff_ids"] }, "Metadata": { "LastTagTime": "0001-01-01T00:00:00Z" },
+    });
+    if call.version < Version(44) {
+        object["VirtualSize"] = json!(entry.size);
+    }
+    if call.version < Version(45) {
+        (object["Container"], object["ContainerConfig"]) = (json!(""), settings(&Value::Null, call.access));
+    }
+    reply::json(&object)
+}
+
+/// How an image is run, with the fields that docker never leaves out. Variables may hold keys, which no reader gets.
+fn settings(said: &Value, access: Access) -> Value {
+    let mut settings = json!({ "User": "", "Env": null, "Cmd": null, "Entrypoint": null, "Volumes": null, "WorkingDir": "", "OnBuild": null, "Labels": null });
+    for (key, value) in said.as_object().into_iter().flatten().filter(|(key, _)| access == Access::Full || *key != "Env") {
+        settings[key] = value.clone();
+    }
+    settings
+}
+
+/// Id, configuration and the sizes of the layers of an image, which comes to this host for that.
+async fn brought(engine: &Engine, entry: &Entry) -> Result<(String, Value, Vec<u64>), Fault> {
+    let (id, (config, layers)) = match entry.here.first() {
+        Some(digest) => (entry.id.clone(), engine.images.store()?.configuration(digest).map_err(refusal)?),
+        None => {
+            let found = engine.local()?.inspect_image(pb::InspectImageRequest { reference: entry.reference() }).await?.into_inner();
+            (found.image.unwrap_or_default().id, (found.config, found.layers))
+        }
+    };
+    Ok((id, serde_json::from_slice(&config).map_err(Fault::failed)?, layers))
+}
+
+/// The last step first, and it alone has an id. Steps show the arguments of their build, so they are not for readers.
+pub(super) async fn history(engine: &Arc<Engine>, call: Call) -> Answer {
+    let catalog = Catalog::read(engine).await?;
+    let entry = catalog.find(&call.object)?;
+    let (id, config, mut sizes) = brought(engine, entry).await?;
+    let item = |step: &Value, size: u64| {
+        let text = |key: &str| step[key].as_str().unwrap_or_default();
+        let created = seconds(step["created"].as_str().or(config["created"].as_str()).unwrap_or_default());
+        json!({ "Id": "<missing>", "Created": created, "CreatedBy": text("created_by"), "Tags": null, "Size": size, "Comment": text("comment") })
+    };
+    let told = config["history"].as_array().into_iter().flatten().rev();
+    let mut steps: Vec<Value> =
+        told.map(|step| item(step, if step["empty_layer"] == true { 0 } else { sizes.pop().unwrap_or(0) })).collect();
+    // An image may say nothing of what it began with.
+    steps.extend(sizes.iter().rev().map(|size| item(&Value::Null, *size)));
+    if let Some(newest) = steps.first_mut() {
+        (newest["Id"], newest["Tags"]) = (json!(id), json!(names(&entry.tags)));
+    }
+    reply::json(&json!(steps))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_leaves_the_names_that_fit() {
+        let entry = Entry { tags: ["web:1", "web:2", "shop/web:1"].map(|name| name.parse().unwrap()).into(), ..Entry::default() };
+        let left = |pattern: &str| narrowed(entry.clone(), &[pattern.to_owned()]).map(|entry| names(&entry.tags).join(" "));
+        assert_eq!(
+            ["web", "w*:2", "*/*", "*b"].map(left),
+            ["web:1 web:2", "web:2", "shop/web:1", "web:1 web:2"].map(|all| Some(all.into()))
+        );
+        assert_eq!(left("shop"), None);
+    }
+}
