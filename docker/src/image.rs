@@ -106,7 +106,7 @@ async fn search(_: &Arc<Engine>, _: Call) -> Answer {
 
 /// Tells those who follow events.
 fn tell(engine: &Engine, action: &str, id: &str, name: &str) {
-    let _ = (engine, action, id, name); // THROWAWAY
+    engine.tell("image", action, id, [("name".to_owned(), name.to_owned())].into());
 }
 
 fn parsed(text: &str) -> Result<ImageRef, Fault> {

@@ -60,7 +60,7 @@ fn kernel() -> String {
 async fn ping(engine: &Arc<Engine>, _: Call) -> Answer {
     let mut reply = reply::whole("text/plain; charset=utf-8", "OK".into());
     for (name, value) in
-        [("swarm", swarm::state(engine).await), ("builder-version", "2"), ("cache-control", "no-cache, no-store, must-revalidate")]
+        [("swarm", swarm::state(engine).await), ("builder-version", "1"), ("cache-control", "no-cache, no-store, must-revalidate")]
     {
         reply.headers_mut().insert(name, HeaderValue::from_static(value));
     }

@@ -7,6 +7,7 @@ mod control;
 mod job;
 mod messages;
 mod order;
+mod policy;
 mod session;
 mod source;
 mod status;
@@ -39,12 +40,12 @@ pub(super) async fn grpc(engine: &Arc<Engine>, mut call: Call) -> Answer {
 }
 
 pub(super) async fn session(engine: &Arc<Engine>, mut call: Call) -> Answer {
-    let (id, key) = (call.header("x-docker-expose-session-uuid").to_owned(), call.header("x-docker-expose-session-sharedkey").to_owned());
-    if id.is_empty() {
-        return Err(Fault::bad("the session has no id"));
-    }
-    let (upgrade, engine) = (upgrade(&mut call)?, Arc::clone(engine));
-    tokio::spawn(async move { engine.images.sessions.keep(id, key, upgrade, call.gone).await });
+    let (names, upgrade, engine) = (session::Names::of(&call.headers)?, upgrade(&mut call)?, Arc::clone(engine));
+    tokio::spawn(async move {
+        if let Ok(connection) = upgrade.await {
+            engine.images.sessions.keep(names, connection, call.gone).await;
+        }
+    });
     switched()
 }
 

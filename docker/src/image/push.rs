@@ -32,7 +32,7 @@ pub(super) async fn push(engine: &Arc<Engine>, call: Call) -> Answer {
         for tag in &tags {
             match send(&engine, tag, credentials.clone()).await {
                 Ok(said) => lines.extend(said),
-                Err(fault) => return [lines, vec![failure(&fault)]].concat(),
+                Err(fault) => return [lines, vec![failure(&reworded(fault))]].concat(),
             }
         }
         lines
@@ -48,4 +48,9 @@ async fn send(engine: &Engine, name: &ImageRef, credentials: String) -> Result<[
         json!({ "status": format!("{tag}: digest: {digest} size: {size}") }),
         json!({ "progressDetail": {}, "aux": { "Tag": tag, "Digest": digest, "Size": size } }),
     ])
+}
+
+/// The store has the same words for all that a registry does not allow.
+fn reworded(fault: Fault) -> Fault {
+    Fault { message: fault.message.replacen("not authorised to pull", "unauthorized to push", 1), ..fault }
 }

@@ -47,7 +47,7 @@ pub(crate) async fn build(builder: Builder, registry: Option<Arc<OwnRegistry>>, 
     let first = incoming.message().await?.ok_or_else(|| Status::invalid_argument("nothing is to be built"))?;
     let asked = first.order.ok_or_else(|| Status::invalid_argument("the order is missing"))?;
     let (names, offered) = (named(&asked.names)?, named(&asked.offered)?);
-    let names = names.iter().map(ToString::to_string).collect();
+    let names: Vec<String> = names.iter().map(ToString::to_string).collect();
     let options = Options {
         arguments: asked.arguments.into_iter().collect(),
         target: Some(asked.target).filter(|target| !target.is_empty()),
@@ -59,11 +59,15 @@ pub(crate) async fn build(builder: Builder, registry: Option<Arc<OwnRegistry>>, 
     let (no_cache, pull) = (asked.no_cache, asked.pull);
     let place = Place { folder: asked.folder.into(), mark: asked.mark, ignored: asked.ignored, compares: asked.compares };
     let labels = asked.labels.into_iter().collect();
-    let order = Order { recipe: asked.dockerfile, options, names, secrets, no_cache, pull, limits, labels, ..Order::default() };
+    let order =
+        Order { recipe: asked.dockerfile, options, names: names.clone(), secrets, no_cache, pull, limits, labels, ..Order::default() };
     let (tell, told) = mpsc::channel(WAITING);
     tokio::spawn(async move {
         let image = match (carry_out(&builder, order, (place, incoming), &tell).await, registry) {
-            (Ok(image), Some(registry)) if offered.is_empty() => registry.take_in(std::slice::from_ref(&image)).await.map(|()| image),
+            // An image that was here before has other names too, which nobody has asked to give to the cluster.
+            (Ok(image), Some(registry)) if offered.is_empty() => {
+                registry.take_in(&[Image { names, ..image.clone() }]).await.map(|()| image)
+            }
             (Ok(image), Some(registry)) => registry.offer(&image, &offered).await.map(|()| image),
             (image, _) => image,
         };

@@ -47,7 +47,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-build", &["cluster-types", "cluster-dockerfile", "cluster-image", "cluster-runtime"]),
     // Containers of no service: no manager hears of them.
     ("cluster-plain", &["cluster-types", "cluster-image", "cluster-network", "cluster-runtime"]),
-    // A front end that the daemon serves. It reaches the cluster as any client does.
+    // A front end that the daemon serves. It reaches the cluster as any client does, and the host's images and builder directly.
     (
         "cluster-docker",
         &[

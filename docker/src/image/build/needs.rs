@@ -23,8 +23,10 @@ pub(in crate::image) struct Needs {
     /// Paths and patterns among the client's files; `.` is all of them.
     pub(in crate::image) paths: BTreeSet<String>,
     pub(in crate::image) secrets: BTreeSet<String>,
+    /// What `ADD` fetches.
+    pub(in crate::image) remotes: BTreeSet<String>,
     /// By name. They stay until the build is over.
-    images: BTreeMap<String, Hold>,
+    pub(in crate::image) images: BTreeMap<String, Hold>,
 }
 
 /// A Dockerfile, and the stages of it that an order needs.
@@ -87,6 +89,7 @@ impl Needs {
             Step::Copy(copy) => {
                 let from = copy.transfer.flags.iter().find(|(flag, _)| flag == "from").map(|(_, name)| name);
                 let is_elsewhere = |source: &str| copy.transfer.is_add && (source.contains("://") || source.starts_with("git@"));
+                self.remotes.extend(copy.sources.iter().filter(|source| is_elsewhere(source)).cloned());
                 copy.sources.iter().filter(|source| !is_elsewhere(source)).map(|source| (from, source)).collect()
             }
             Step::Run(run) => {

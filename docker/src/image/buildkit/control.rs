@@ -9,11 +9,12 @@ use hyper::body::Incoming;
 use prost::Message;
 use tonic::body::Body;
 use tonic::server::Grpc;
-use tonic::{Response, Status};
+use tonic::{Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use super::job::Job;
-use super::messages::{Ability, Info, Nothing, Platform, Pong, Prune, Record, Release, Solve, Text, Usage, Worker, Workers};
+use super::messages::{Ability, Data, Info, Nothing, Platform, Pong, Prune, Record, Release, Solve, Text, Usage, Worker, Workers};
+use super::session::{Names, within_call};
 use crate::engine::Engine;
 use crate::image::build::lacking;
 use crate::image::{ARCHITECTURE, prune};
@@ -46,6 +47,7 @@ impl Control {
             "Control/Info" => one(request, |Nothing {}| async { Ok(Info { version: worker().version }) }).await,
             "Control/Solve" => one(request, |solve: Solve| async move { this.job(&solve.id).run(&this.engine, solve).await }).await,
             "Control/Status" => many(request, |Text { text }| async move { this.job(&text).status() }).await,
+            "Control/Session" => this.session(request).await,
             "Control/DiskUsage" => one(request, |Nothing {}| this.usage()).await,
             "Control/Prune" => many(request, |asked| this.prune(asked)).await,
             "frontend.LLBBridge/Ping" => one(request, |Nothing {}| async { Ok(pong()) }).await,
@@ -63,6 +65,15 @@ impl Control {
         let job = jobs.get(id).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(Job::new()));
         jobs.insert(id.to_owned(), Arc::downgrade(&job));
         job
+    }
+
+    async fn session(&self, request: Request) -> Reply {
+        let engine = Arc::clone(&self.engine);
+        let service = tower::service_fn(move |asked: tonic::Request<Streaming<Data>>| {
+            let names = Names::of(asked.metadata().as_ref()).map_err(|fault| Status::invalid_argument(fault.message));
+            std::future::ready(names.map(|names| Response::new(within_call(Arc::clone(&engine), names, asked.into_inner()).map(Ok))))
+        });
+        Grpc::new(ProstCodec::<Data, Data>::default()).streaming(service, request).await
     }
 
     async fn usage(&self) -> Result<Usage, Fault> {
@@ -88,8 +99,11 @@ impl Control {
 /// It has no label of a snapshotter: so buildx itself refuses several platforms, attestations and archives, and pushes through `/images`.
 fn worker() -> Worker {
     let version = Release { package: "cluster".to_owned(), version: concat!("v", env!("CARGO_PKG_VERSION")).to_owned() };
-    let platform = Platform { architecture: ARCHITECTURE.to_owned(), os: "linux".to_owned() };
-    Worker { id: "cluster".to_owned(), platforms: vec![platform], version: Some(version) }
+    Worker { id: "cluster".to_owned(), platforms: vec![platform()], version: Some(version) }
+}
+
+pub(super) fn platform() -> Platform {
+    Platform { architecture: ARCHITECTURE.to_owned(), os: "linux".to_owned() }
 }
 
 fn pong() -> Pong {

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::messages::{Made, Make, Nothing, Outcome, Report, Return, Solve, Solved, Text, Texts};
 use super::order::Order;
 use super::source::Source;
-use super::status;
+use super::{policy, status};
 use crate::engine::Engine;
 use crate::image::build::{self, Event, Needs, Progress};
 use crate::wire::Fault;
@@ -107,13 +107,16 @@ async fn make_image(engine: &Engine, solve: &Solve, make: &Make, progress: &Prog
     let (dockerfile, ignored) = progress.step(&format!("load build definition from {}", order.file), source.recipe()).await?;
     let mut built = pb::BuildOrder { dockerfile, ..order.built.clone() };
     let needs = Needs::of(engine, &built, &|registry| session.clone().login(registry).boxed(), progress).await?;
+    if !solve.policy_session.is_empty() {
+        policy::check(&engine.images.sessions.find(&solve.policy_session).await?, &needs).await?;
+    }
     for id in &needs.secrets {
         built.secrets.extend(session.secret(id).await?.map(|secret| (id.clone(), secret)));
     }
     let (folder, _kept) = progress.step("load build context", source.files(&needs, ignored)).await?;
     let image = build::run(engine, built, &folder, progress).await?;
     let names: String = order.built.names.iter().map(|name| format!(", naming to {name}")).collect();
-    progress.step(&format!("writing image {}{names}", image.id), async { Ok(image.clone()) }).await
+    progress.step(&format!("writing image {}{names}", image.id), async { Ok(pb::Image { names: order.built.names, ..image }) }).await
 }
 
 /// As from docker without containerd, both digests are the image's id.

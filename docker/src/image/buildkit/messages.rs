@@ -117,6 +117,18 @@ messages! {
         9 => description: String [string],
     }
 
+    /// `PolicyVerifier/CheckPolicy`.
+    Check {
+        1 => platform: Option<Platform> [message, optional],
+        2 => origin: Option<Origin> [message, optional],
+    }
+    Origin { 1 => address: Option<Text> [message, optional], }
+    Checked { 1 => decision: Option<Decision> [message, optional], }
+    Decision {
+        1 => action: i32 [int32],
+        2 => reasons: Vec<Text> [message, repeated],
+    }
+
     Login {
         1 => name: String [string],
         2 => secret: String [string],

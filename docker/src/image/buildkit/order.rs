@@ -99,7 +99,7 @@ fn check(solve: &Solve, make: &Make) -> Result<(), Fault> {
         (!make.inputs.is_empty(), "one build as the context of another", "build that image first, and name it in FROM or COPY --from"),
         (!cache.imports.is_empty() || !make.imports.is_empty(), "--cache-from", NO_CACHE),
         (!cache.exports.is_empty(), "--cache-to and BUILDKIT_INLINE_CACHE", NO_CACHE),
-        (solve.policy.is_some() || !solve.policy_session.is_empty(), "source policies", "build without them"),
+        (solve.policy.is_some(), "source policies", "build without them"),
     ];
     refusals.iter().find(|(is_asked, ..)| *is_asked).map_or(Ok(()), |(_, what, instead)| Err(lacking(what, instead)))
 }

@@ -2,16 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use cluster_image::Credentials;
 use cluster_types::DEFAULT_REGISTRY;
-use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
+use futures::stream::{self, BoxStream, Stream, StreamExt as _, TryStreamExt as _};
+use http::HeaderMap;
 use http::uri::PathAndQuery;
-use hyper::upgrade::OnUpgrade;
+use hyper::rt::{Read, Write};
+use hyper_util::rt::TokioIo;
 use prost::Message;
 use tokio::sync::watch;
 use tokio::time::timeout;
+use tokio_util::io::{ReaderStream, StreamReader};
 use tokio_util::sync::CancellationToken;
 use tonic::client::Grpc;
 use tonic::metadata::MetadataMap;
@@ -20,12 +25,15 @@ use tonic::{Code, Extensions, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use super::messages::{Data, Login, Nothing, Text};
+use crate::engine::Engine;
 use crate::image::login;
 use crate::image::upload::Pieces;
 use crate::wire::Fault;
 
 /// How long after its build a session may come.
 const LATE: Duration = Duration::from_secs(15);
+/// Bytes that wait each way in a session within a call.
+const BUFFER: usize = 64 << 10;
 
 /// Those that are open, by id.
 #[derive(Default)]
@@ -39,10 +47,44 @@ pub(super) struct Session {
     pub(super) key: String,
 }
 
+/// What a client says of a session that it opens.
+pub(super) struct Names {
+    id: String,
+    key: String,
+}
+
+impl Names {
+    pub(super) fn of(headers: &HeaderMap) -> Result<Self, Fault> {
+        let text = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
+        let id = text("x-docker-expose-session-uuid").ok_or_else(|| Fault::bad("the session has no id"))?;
+        Ok(Self { id, key: text("x-docker-expose-session-sharedkey").unwrap_or_default() })
+    }
+}
+
+/// A session whose bytes travel as the messages of a call: builds that have a folder in common open one so. What goes to the client.
+pub(super) fn within_call(engine: Arc<Engine>, names: Names, incoming: Streaming<Data>) -> BoxStream<'static, Data> {
+    let ((ours, theirs), gone) = (tokio::io::duplex(BUFFER), CancellationToken::new());
+    let (outgoing, mut inwards) = tokio::io::split(theirs);
+    let (over, ends) = (gone.clone(), gone.drop_guard());
+    tokio::spawn(async move { engine.images.sessions.keep(names, TokioIo::new(ours), over).await });
+    let passing = async move {
+        let _ends = ends;
+        let mut incoming = StreamReader::new(incoming.map_ok(|Data { data }| Bytes::from(data)).map_err(io::Error::other));
+        tokio::io::copy(&mut incoming, &mut inwards).await
+    };
+    let pieces = ReaderStream::new(outgoing).filter_map(|piece| std::future::ready(piece.ok()));
+    pieces.map(|piece| Data { data: piece.into() }).take_until(passing).boxed()
+}
+
 impl Sessions {
     /// Has a session until its client is gone.
-    pub(super) async fn keep(&self, id: String, key: String, upgrade: OnUpgrade, gone: CancellationToken) {
-        let mut connection = upgrade.await.ok();
+    pub(super) async fn keep(
+        &self,
+        Names { id, key }: Names,
+        connection: impl Read + Write + Send + Unpin + 'static,
+        gone: CancellationToken,
+    ) {
+        let mut connection = Some(connection);
         let dial = tower::service_fn(move |_| std::future::ready(connection.take().ok_or_else(|| io::Error::other("the session is over"))));
         let Ok(channel) = Endpoint::from_static("http://session").connect_with_connector(dial).await else { return };
         let is_new =
@@ -74,21 +116,25 @@ impl Session {
         Ok(grpc.streaming(request, PathAndQuery::from_static(path), ProstCodec::default()).await?.into_inner())
     }
 
-    /// What the client has under a name, if it has that.
-    async fn ask<A: Message + Default + 'static>(&self, path: &'static str, text: String) -> Result<Option<A>, Fault> {
-        match async { self.call(path, MetadataMap::new(), stream::iter([Text { text }])).await?.message().await }.await {
+    /// One answer; none when the client has no such thing.
+    pub(super) async fn ask<A: Message + Default + 'static>(
+        &self,
+        path: &'static str,
+        asked: impl Message + 'static,
+    ) -> Result<Option<A>, Fault> {
+        match async { self.call(path, MetadataMap::new(), stream::iter([asked])).await?.message().await }.await {
             Err(status) if [Code::NotFound, Code::Unimplemented].contains(&status.code()) => Ok(None),
             answer => answer.map_err(broken),
         }
     }
 
     pub(super) async fn secret(&self, id: &str) -> Result<Option<Vec<u8>>, Fault> {
-        Ok(self.ask("/moby.buildkit.secrets.v1.Secrets/GetSecret", id.to_owned()).await?.map(|Data { data }| data))
+        Ok(self.ask("/moby.buildkit.secrets.v1.Secrets/GetSecret", Text { text: id.to_owned() }).await?.map(|Data { data }| data))
     }
 
     pub(super) async fn login(self, registry: String) -> Result<Option<Credentials>, Fault> {
         let host = if registry == DEFAULT_REGISTRY { format!("registry-1.{registry}") } else { registry };
-        match self.ask::<Login>("/moby.filesync.v1.Auth/Credentials", host).await?.filter(|login| !login.secret.is_empty()) {
+        match self.ask::<Login>("/moby.filesync.v1.Auth/Credentials", Text { text: host }).await?.filter(|login| !login.secret.is_empty()) {
             Some(Login { name, .. }) if name.is_empty() => Err(login::by_token()),
             login => Ok(login.map(|Login { name, secret }| (name, secret))),
         }

@@ -11,6 +11,7 @@ mod containers;
 mod context;
 mod cut;
 mod demo;
+mod docker_image;
 mod drain_leader;
 mod durability;
 mod exec;

@@ -1,0 +1,40 @@
+//! Asks a client with a policy whether a build may use what it takes. buildx has one for every context on its standard input, which allows all.
+//! Only a plain yes counts: a policy that wants to know more of a source, or to put another in its place, ends the build.
+
+use super::control::platform;
+use super::messages::{Check, Checked, Decision, Origin, Text};
+use super::session::Session;
+use crate::image::build::{Needs, lacking};
+use crate::image::parsed;
+use crate::wire::Fault;
+
+const ALLOW: i32 = 0;
+const DENY: i32 = 1;
+
+pub(super) async fn check(session: &Session, needs: &Needs) -> Result<(), Fault> {
+    for address in sources(needs)? {
+        let check = Check { platform: Some(platform()), origin: Some(Origin { address: Some(Text { text: address.clone() }) }) };
+        let checked: Option<Checked> =
+            session.ask("/moby.buildkit.v1.sourcepolicy.policysession.PolicyVerifier/CheckPolicy", check).await?;
+        match checked.and_then(|checked| checked.decision) {
+            Some(Decision { action: ALLOW, .. }) => {}
+            Some(Decision { action: DENY, reasons }) => {
+                let reasons: String = reasons.iter().map(|reason| format!(": {}", reason.text)).collect();
+                return Err(Fault::bad(format!("source {address} is not allowed by policy{reasons}")));
+            }
+            _ => return Err(lacking(&format!("a policy that looks into {address} or replaces it"), "build with --policy disabled=true")),
+        }
+    }
+    Ok(())
+}
+
+/// As BuildKit names them.
+fn sources(needs: &Needs) -> Result<Vec<String>, Fault> {
+    let remote = |address: &String| match address.split_once("://").map_or(address.as_str(), |(_, rest)| rest) {
+        rest if rest.starts_with("git@") => format!("git://{}", rest.trim_start_matches("git@").replacen(':', "/", 1)),
+        rest if rest.split('#').next().is_some_and(|path| path.ends_with(".git")) => format!("git://{rest}"),
+        _ => address.clone(),
+    };
+    let images = needs.images.keys().map(|name| Ok(format!("docker-image://{}", parsed(name)?)));
+    images.chain(needs.remotes.iter().map(remote).map(Ok)).chain([Ok("local://context".to_owned())]).collect()
+}
