@@ -144,7 +144,7 @@ fn check_platform(platform: &str) -> Result<(), Fault> {
     if ["", "linux"].contains(&platform) || cluster_dockerfile::is_platform(platform, ARCHITECTURE) {
         return Ok(());
     }
-    Err(Fault::bad(format!("this host is linux/{ARCHITECTURE} and has no images for the platform {platform}: ask a host of that kind")))
+    Err(Fault::bad(format!("invalid platform {platform} for this host, which is linux/{ARCHITECTURE}: ask a host of that kind")))
 }
 
 /// The last line of a stream that has failed.

@@ -120,7 +120,7 @@ fn find_sources(host: &Host, wish: &Wish) -> Result<(), Fault> {
     let made: Vec<&str> = host.binds.iter().filter_map(|bind| bind.split(':').next()).chain(told).collect();
     for mount in &wish.spec.container.mounts {
         let MountKind::Bind { source } = &mount.kind else { continue };
-        match (Path::new(source).exists(), made.contains(&source.as_str())) {
+        match (Path::new(source).exists() || cluster_runtime::is_docker_socket(source), made.contains(&source.as_str())) {
             (true, _) => {}
             (false, true) => std::fs::create_dir_all(source)
                 .map_err(|error| Fault::failed(format!("error while creating mount source path '{source}': {error}")))?,

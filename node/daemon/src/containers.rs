@@ -70,6 +70,7 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
         network: Some(network.clone()),
         shim: ShimCommand::default(),
         log: LogLimits::default(),
+        docker: Some(crate::docker_access::sockets(config)),
     };
     let runtime = EmbeddedRuntime::open(settings).await.map_err(DaemonError::host("opening the runtime"))?;
     let (dir, host_subnets) = (config.data_dir.join("plain"), pool::subnets_of_host);
