@@ -21,6 +21,7 @@ pub struct Engine {
     /// Leads to this host's daemon, and through it to the managers.
     pub(crate) client: Client,
     pub(crate) swarm: crate::swarm::Shared,
+    pub(crate) images: crate::image::Images,
     pub(crate) journal: Journal,
     pub(crate) execs: Execs,
     /// None with the fake runtime.
@@ -33,7 +34,14 @@ impl Engine {
     #[must_use]
     pub fn new(client: Client, plain: Option<Arc<Plain>>, commit: Commit) -> Self {
         let journal = plain.as_ref().map(|plain| plain.journal().clone()).unwrap_or_default();
-        Self { client, swarm: Default::default(), journal, execs: Execs::default(), plain, commit }
+        Self { client, swarm: Default::default(), images: Default::default(), journal, execs: Execs::default(), plain, commit }
+    }
+
+    /// The same with the host's images. A daemon that runs no real containers has none.
+    #[must_use]
+    pub fn with_builder(mut self, builder: Option<cluster_build::Builder>) -> Self {
+        self.images.builder = builder;
+        self
     }
 
     /// This host's daemon.

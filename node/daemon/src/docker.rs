@@ -23,7 +23,7 @@ pub(crate) async fn open(host: &Host) -> Result<AbortOnDropHandle<()>, DaemonErr
         let store = Arc::clone(&store);
         Box::pin(async move { store.commit(task, wanted).await })
     });
-    let engine = Arc::new(Engine::new(client, host.containers.plain.clone(), commit));
+    let engine = Arc::new(Engine::new(client, host.containers.plain.clone(), commit).with_builder(host.containers.builder.clone()));
     Ok(AbortOnDropHandle::new(tokio::spawn(docker_access::open(&host.config, engine, listener).await?)))
 }
 
