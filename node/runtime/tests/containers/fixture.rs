@@ -117,6 +117,7 @@ impl Host {
             addresses: self.addresses.clone(),
             generic: Default::default(),
             beside: None,
+            standalone: None,
         }
     }
 
