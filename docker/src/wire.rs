@@ -12,6 +12,7 @@ pub(crate) mod hijack;
 pub(crate) mod reply;
 mod room;
 mod server;
+mod unread;
 mod version;
 
 pub(crate) use call::{Call, nanoseconds};

@@ -10,12 +10,12 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use http::request::Parts;
 use http::{HeaderMap, header};
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::unread::Unread;
 use super::{Fault, Filters, Version};
 use crate::endpoints::Access;
 
@@ -36,21 +36,15 @@ pub(crate) struct Call {
     /// Cancelled when the client has closed its connection. One that only sends no more is not gone.
     pub(crate) gone: CancellationToken,
     query: Vec<(String, String)>,
-    body: Option<Incoming>,
+    body: Unread,
     upgrade: Option<OnUpgrade>,
 }
 
 impl Call {
-    pub(super) fn new(
-        (mut head, body): (Parts, Incoming),
-        version: Version,
-        object: &str,
-        access: Access,
-        gone: CancellationToken,
-    ) -> Self {
+    pub(super) fn new((mut head, body): (Parts, Unread), version: Version, object: &str, access: Access, gone: CancellationToken) -> Self {
         let query = form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes()).into_owned().collect();
         let upgrade = head.extensions.remove::<OnUpgrade>().filter(|_| head.headers.contains_key(header::UPGRADE));
-        Self { version, object: object.to_owned(), access, headers: head.headers, gone, query, body: Some(body), upgrade }
+        Self { version, object: object.to_owned(), access, headers: head.headers, gone, query, body, upgrade }
     }
 
     /// A parameter; empty when it is not there.
@@ -114,7 +108,7 @@ impl Call {
 
     /// Its body as it comes, of any size.
     pub(crate) fn body(&mut self) -> BoxStream<'static, io::Result<Bytes>> {
-        futures::stream::iter(self.body.take()).flat_map(|body| body.into_data_stream()).map_err(io::Error::other).boxed()
+        futures::stream::iter(self.body.0.take()).flat_map(|body| body.into_data_stream()).map_err(io::Error::other).boxed()
     }
 
     /// The connection itself, once `reply::switching` is sent; none when the client has not asked for that.

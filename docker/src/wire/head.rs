@@ -10,8 +10,8 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep};
-use tokio_util::sync::DropGuard;
 
 /// From the first byte of a head to its last.
 const TIME: Duration = Duration::from_millis(900);
@@ -36,15 +36,16 @@ struct Awaited(Heads);
 
 /// A connection whose heads are bounded.
 pub(super) struct Bounded<S> {
-    stream: S,
+    /// The stream, and who gets it back. None only while this is dropped.
+    lent: Option<(S, oneshot::Sender<S>)>,
     heads: Heads,
-    _ends: DropGuard,
 }
 
 impl Heads {
-    /// Bounds the heads of a stream. `ends` is held for as long as that lives, whoever takes it over.
-    pub(super) fn bound<S>(&self, stream: S, ends: DropGuard) -> Bounded<S> {
-        Bounded { stream, heads: self.clone(), _ends: ends }
+    /// Bounds the heads of a stream. It comes back when it is dropped, whoever has taken it over.
+    pub(super) fn bound<S>(&self, stream: S) -> (Bounded<S>, oneshot::Receiver<S>) {
+        let (back, comes) = oneshot::channel();
+        (Bounded { lent: Some((stream, back)), heads: self.clone() }, comes)
     }
 
     fn head(&self) -> MutexGuard<'_, Option<Head>> {
@@ -100,12 +101,22 @@ impl Head {
     }
 }
 
+fn stream<S: Unpin>(lent: &mut Option<(S, oneshot::Sender<S>)>) -> io::Result<Pin<&mut S>> {
+    lent.as_mut().map(|(stream, _)| Pin::new(stream)).ok_or_else(|| io::ErrorKind::NotConnected.into())
+}
+
+impl<S> Drop for Bounded<S> {
+    fn drop(&mut self) {
+        drop(self.lent.take().map(|(stream, back)| back.send(stream)));
+    }
+}
+
 impl<S: AsyncRead + Unpin> AsyncRead for Bounded<S> {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Self { stream, heads, .. } = self.get_mut();
-        let mut head = heads.head();
-        let Some(head) = head.as_mut() else { return Pin::new(stream).poll_read(context, buffer) };
-        head.read(Pin::new(stream), context, buffer.initialize_unfilled()).map_ok(|came| match came {
+        let Self { lent, heads } = self.get_mut();
+        let (stream, mut head) = (stream(lent)?, heads.head());
+        let Some(head) = head.as_mut() else { return stream.poll_read(context, buffer) };
+        head.read(stream, context, buffer.initialize_unfilled()).map_ok(|came| match came {
             Some(count) => buffer.advance(count),
             None => buffer.put_slice(&SPOILED[..SPOILED.len().min(buffer.remaining())]),
         })
@@ -114,14 +125,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for Bounded<S> {
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Bounded<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+        stream(&mut self.lent)?.poll_write(context, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
+        stream(&mut self.lent)?.poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+        stream(&mut self.lent)?.poll_shutdown(context)
     }
 }

@@ -14,19 +14,23 @@ use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
 use serde_json::json;
 use tokio::io::unix::AsyncFd;
-use tokio::io::{AsyncRead, AsyncWrite, Interest};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, Interest};
 use tokio::net::{UnixListener, UnixStream};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::head::Heads;
 use super::reply::{self, Answer, Reply};
 use super::room::{ALL, EACH, Room, Seat};
+use super::unread::Unread;
 use super::{Call, Fault, Version};
 use crate::endpoints::{self, Access};
 use crate::engine::Engine;
 
 /// Bytes that are read at once, and that wait for a slow reader.
 const BUFFER: usize = 128 << 10;
+/// How long a client is heard out whose connection has ended.
+const LINGER: Duration = Duration::from_secs(1);
 /// Before it is tried again to take a connection: the process may be out of descriptors.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -89,15 +93,15 @@ where
 }
 
 /// The same with anything that answers. That is given what is cancelled when the client is gone.
-async fn converse<S, F>(stream: S, hung_up: impl Future<Output = ()>, answer: impl Fn(Request<Incoming>, CancellationToken) -> F)
+async fn converse<S, F>(stream: S, hung_up: impl Future<Output = ()>, answer: impl Fn(Request<Unread>, CancellationToken) -> F)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     F: Future<Output = Answer>,
 {
-    let (gone, ended, heads) = (CancellationToken::new(), CancellationToken::new(), Heads::default());
+    let (gone, heads) = (CancellationToken::new(), Heads::default());
     let _goes = gone.clone().drop_guard();
-    let stream = heads.bound(stream, ended.clone().drop_guard());
-    let service = hyper::service::service_fn(|request| answer(request, gone.clone()).map(respond));
+    let (stream, dropped) = heads.bound(stream);
+    let service = hyper::service::service_fn(|request: Request<Incoming>| answer(request.map(Unread::from), gone.clone()).map(respond));
     let connection = http1::Builder::new()
         .timer(heads)
         .half_close(true)
@@ -107,13 +111,22 @@ where
     // A connection that was taken over lives on elsewhere, and is watched from here until it is dropped.
     let served = async {
         drop(connection.with_upgrades().await);
-        ended.cancelled().await;
+        if let Ok(stream) = dropped.await {
+            gone.cancel();
+            drop(timeout(LINGER, close(stream)).await);
+        }
     };
     tokio::select! {
         biased;
         () = served => {}
         () = hung_up => {}
     }
+}
+
+/// A client who still sends would meet an error, and never read why he was refused.
+async fn close(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<u64> {
+    stream.shutdown().await?;
+    tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
 }
 
 fn respond(answer: Answer) -> Result<Reply, Infallible> {
@@ -125,7 +138,7 @@ fn respond(answer: Answer) -> Result<Reply, Infallible> {
     Ok(reply)
 }
 
-async fn answer(engine: Arc<Engine>, request: Request<Incoming>, seat: &Seat, gone: CancellationToken) -> Answer {
+async fn answer(engine: Arc<Engine>, request: Request<Unread>, seat: &Seat, gone: CancellationToken) -> Answer {
     let (method, path) = (request.method().clone(), percent_decode_str(request.uri().path()).decode_utf8_lossy().into_owned());
     let (version, path) = Version::split(&path)?;
     let (endpoint, object) = endpoints::find(method.as_str(), path).ok_or_else(|| Fault::missing("page not found"))?;

@@ -3,9 +3,9 @@
 use std::sync::Mutex;
 
 use bytes::Bytes;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::AsyncReadExt as _;
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::*;
 
@@ -117,6 +117,19 @@ async fn a_connection_may_rest_before_and_after_any_request() {
         assert!(hear(&mut client, "pong").await.starts_with("HTTP/1.1 200 "));
     });
     futures::future::join_all(tries).await;
+}
+
+/// Go's client sends a head and its body one after the other.
+#[tokio::test]
+async fn a_body_may_come_after_its_answer() {
+    let mut client = connect().0;
+    client.write_all(b"POST /ping HTTP/1.1\r\nContent-Length: 2\r\n\r\n").await.unwrap();
+    hear(&mut client, "pong").await;
+    client.write_all(&[b"{}", PING].concat()).await.unwrap();
+    hear(&mut client, "pong").await;
+    client.write_all(b"nonsense\r\n\r\n").await.unwrap();
+    hear(&mut client, "\r\n\r\n").await;
+    client.write_all(b"more").await.unwrap();
 }
 
 #[tokio::test]

@@ -142,6 +142,7 @@ impl Port {
         let _ = stream.read(&mut [0; 1]).await?;
         stream.write_all(&refusal(status, message)).await?;
         stream.shutdown().await?;
+        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await?;
         Err(io::Error::other(message))
     }
 }
