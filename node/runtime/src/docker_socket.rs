@@ -13,7 +13,8 @@ use cluster_types::{ContainerSpec, Mount, MountKind};
 use crate::RuntimeError;
 use crate::record::private_dir;
 
-/// The label of a container that says what it may do at the socket: `none`, `read` or `full`. Without it, it may read.
+/// The label of a container that says what it may do at the socket: `none`, `read` or `full`. Without it a task's may read, and one that
+/// somebody runs by hand may do what he may: all.
 pub const DOCKER_ACCESS_LABEL: &str = "cluster.docker-access";
 
 /// The socket's name in its folder.
@@ -52,10 +53,10 @@ impl DockerSockets {
 }
 
 /// The folder that a container gets, if it gets one.
-pub(crate) fn folder(sockets: Option<&DockerSockets>, spec: &ContainerSpec) -> Result<Option<PathBuf>, RuntimeError> {
+pub(crate) fn folder(sockets: Option<&DockerSockets>, spec: &ContainerSpec, is_task: bool) -> Result<Option<PathBuf>, RuntimeError> {
     let Some(sockets) = sockets.filter(|_| spec.mounts.iter().any(is_asked)) else { return Ok(None) };
     let failed = |error| RuntimeError::Failed(format!("cannot make the folder of docker's socket: {error}"));
-    match spec.labels.get(DOCKER_ACCESS_LABEL).map_or("read", String::as_str) {
+    match spec.labels.get(DOCKER_ACCESS_LABEL).map_or(if is_task { "read" } else { "full" }, String::as_str) {
         "none" => Ok(None),
         access @ ("read" | "full") => sockets.folder(access).map(Some).map_err(failed),
         other => Err(RuntimeError::Rejected(format!("the label {DOCKER_ACCESS_LABEL} is `{other}`: write none, read or full"))),
@@ -114,7 +115,7 @@ mod tests {
             ..ContainerSpec::default()
         };
         let asked = std::slice::from_ref(&socket);
-        let given = |mounts, access| folder(Some(&sockets), &spec(mounts, access));
+        let given = |mounts, access| folder(Some(&sockets), &spec(mounts, access), true);
         assert_eq!(given(asked, None).unwrap(), Some(dir.path().join("read")));
         assert_eq!(given(asked, Some("full")).unwrap(), Some(dir.path().join("full")));
         assert_eq!((given(asked, Some("none")).unwrap(), given(&[], Some("full")).unwrap()), (None, None));

@@ -33,7 +33,7 @@ pub(super) async fn gather(shared: &Shared, config: &ContainerConfig) -> Result<
     let cdi_dirs = grant::CDI_DIRS.map(Path::new);
     let mut edits = grant::edits(&config.generic, &cdi_dirs).map_err(RuntimeError::Rejected)?;
     grant::host::add(&config.spec.container.isolation, &cdi_dirs, &mut edits).map_err(RuntimeError::Rejected)?;
-    let docker_socket = docker_socket::folder(shared.config.docker.as_ref(), &config.spec.container)?;
+    let docker_socket = docker_socket::folder(shared.config.docker.as_ref(), &config.spec.container, config.standalone.is_none())?;
     let attachment = attach(shared, config).await?;
     Ok((Record { edits, docker_socket, ..record(shared, config, image, attachment) }, hold))
 }
