@@ -15,8 +15,8 @@ pub(super) fn process(record: &Record, accounts: &Accounts) -> Result<Value, Spe
     let spec = &record.config.spec.container;
     let mut user = accounts.resolve(spec.user.as_deref().unwrap_or(&record.image.user), &spec.groups)?;
     // As in docker: a program that changes its group does not shed this one, which may be what keeps it out of a file.
-    if record.config.standalone.is_some() && !user.groups.contains(&user.gid) {
-        user.groups.insert(0, user.gid);
+    if record.config.standalone.is_some() {
+        user.groups.insert(user.gid);
     }
     let names: BTreeSet<String> = capabilities::of(spec)?.iter().map(|name| format!("CAP_{name}")).collect();
     // A process that is not root gets its capabilities from the bounding set by executing a file that has them, as after any execve.
