@@ -173,6 +173,12 @@ impl Depot {
         self.disk.has_spare(bytes)
     }
 
+    /// Whether so many more bytes would be taken at all.
+    #[must_use]
+    pub fn has_room(&self, bytes: u64) -> bool {
+        self.disk.has_room(bytes).unwrap_or(true)
+    }
+
     /// All that is here whole, with its size.
     ///
     /// # Errors

@@ -45,7 +45,9 @@ async fn read(State(peers): State<Arc<Peers>>, Path(digest): Path<String>, reque
         && peers.depot.read(&digest).await?.is_none()
     {
         let brought = (peers.bring)(digest.clone(), size).await;
-        brought.map_err(|reason| Fault::new(StatusCode::BAD_GATEWAY, "UNAVAILABLE", reason))?;
+        // Where this disk may be the cause, another node is worth asking.
+        let status = if peers.depot.has_spare(size) { StatusCode::BAD_GATEWAY } else { StatusCode::INSUFFICIENT_STORAGE };
+        brought.map_err(|reason| Fault::new(status, "UNAVAILABLE", reason))?;
     }
     let blob = peers.depot.read(&digest).await?.ok_or_else(missing)?;
     let counts = |(name, value): &(Cow<'_, str>, Cow<'_, str>)| match &**name {

@@ -91,6 +91,10 @@ impl Copies {
         if self.depot.read(digest).await?.is_some() {
             return Ok(true);
         }
+        // Others would follow what arrives here, and lose it each time before its end.
+        if !self.depot.has_room(size) {
+            return Err(DepotError::Full.into());
+        }
         let Some(stream) = self.seek(digest, size).await? else { return Ok(false) };
         self.depot.bring(digest, size, stream, now()).await?;
         Ok(true)

@@ -35,7 +35,7 @@ impl Copies {
             let peer = others.address(node);
             match client::bring(&others.client, &peer, digest, size).await {
                 Ok(()) => return Ok(Some(others.read(vec![Source { peer, follow: true }], digest, size))),
-                Err(PeerError::Unreachable { .. }) => {}
+                Err(PeerError::Unreachable { .. } | PeerError::Full(_)) => {}
                 Err(error) => return Err(error.into()),
             }
         }

@@ -32,6 +32,9 @@ pub enum PeerError {
         /// What failed.
         reason: String,
     },
+    /// It has no room.
+    #[error("the disk of {0} is full")]
+    Full(String),
     /// It said no.
     #[error("{peer} refused: {reason}")]
     Refused {
@@ -191,6 +194,7 @@ async fn check(peer: &str, answer: reqwest::Result<Response>) -> Result<Response
     match response.status() {
         status if status.is_success() => Ok(response),
         StatusCode::NOT_FOUND => Err(PeerError::Missing(peer.to_owned())),
+        StatusCode::INSUFFICIENT_STORAGE => Err(PeerError::Full(peer.to_owned())),
         status => {
             let mut reason = format!("{status} ");
             reason.push_str(&response.text().await.unwrap_or_default().chars().take(500).collect::<String>());

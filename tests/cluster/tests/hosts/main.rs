@@ -13,6 +13,7 @@ mod cut;
 mod demo;
 mod docker_access;
 mod docker_image;
+mod docker_plain;
 mod docker_swarm;
 mod drain_leader;
 mod durability;

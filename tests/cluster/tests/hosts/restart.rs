@@ -25,7 +25,8 @@ fn a_daemon_without_managers_serves_what_it_knew_and_catches_up_later() {
     lab.start("w1");
     lab.until("w1 answers for all replicas, from the view that it saved", || all_answer(&lab).then_some(()));
     assert_eq!(addresses(&lab, &on_w1, "web").len(), 1, "names are answered too");
-    assert_eq!(processes(&lab, "w1", "/bin/echo"), 3, "its containers were not touched");
+    // A health check is the same program, and counts while it runs.
+    lab.until("its containers are the three that it had", || (processes(&lab, "w1", "/bin/echo") == 3).then_some(()));
 
     // The view that it saved is behind by the next time that it starts.
     lab.kill_daemon("w1", "KILL");
