@@ -196,7 +196,7 @@ mod tests {
         let body = json!({ "name": "web", "Ports": [{ "Port": 1, "Odd": 2 }], "Zero": { "A": 0, "B": null }, "Score": 5 });
         let read = read(&body, |body| {
             body.idle::<i64>("Score", &[]);
-            (body.get::<String>("Name"), body.each("Ports").map(|port| port.get("Port")).sum::<u16>())
+            (body.get::<String>("Name"), body.each("Ports").map(|port| port.get::<u16>("Port")).sum::<u16>())
         });
         let Read { made, idle, unknown } = read.unwrap();
         assert_eq!((made, idle, unknown), (("web".to_owned(), 1), vec!["Score".to_owned()], vec!["Ports[0].Odd".to_owned()]));
