@@ -113,12 +113,21 @@ pub(super) fn carry_over(old: &ServiceSpec, echo: &ServiceSpec, spec: &mut Servi
     } else {
         spec.ports.iter_mut().for_each(|port| port.address = address(port, &old.ports));
     }
+    // The docker command sorts these with every update. That is no reason to replace tasks.
+    keep_order(&echo.task.container.mounts, &mut spec.task.container.mounts);
+    keep_order(&echo.task.container.ulimits, &mut spec.task.container.ulimits);
     if spec.task == echo.task {
         spec.task.clone_from(&old.task);
     } else {
         // Canaries are of one update.
         spec.update = spec.update.with_canaries_of(UpdateConfig::default());
         task(&old.task, &echo.task, &mut spec.task);
+    }
+}
+
+fn keep_order<T: PartialEq + Clone>(old: &[T], new: &mut [T]) {
+    if old.len() == new.len() && old.iter().all(|item| new.contains(item)) {
+        new.clone_from_slice(old);
     }
 }
 

@@ -66,6 +66,13 @@ fn scaling_changes_the_number_alone() {
 }
 
 #[test]
+fn mounts_in_another_order_are_no_change() {
+    let mut spec = native();
+    spec.task.container.mounts.push(Mount { kind: MountKind::Bind { source: "/a".into() }, target: "/a".into(), read_only: true });
+    assert_eq!(updated(&spec, |json| json["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array_mut().unwrap().reverse()), spec);
+}
+
+#[test]
 fn another_image_and_port_lose_nothing_of_ours() {
     let mut expected = native();
     (expected.task.container.image, expected.ports[0].published) = ("web:2".into(), 81);
