@@ -17,7 +17,7 @@ use crate::container::{named, wish::Words};
 use crate::endpoints::{Endpoint, endpoints};
 use crate::engine::Engine;
 use crate::wire::hijack::{self, Line, Wanted};
-use crate::wire::{Answer, Call, Fault, go, reply};
+use crate::wire::{Answer, Call, DetachKeys, Fault, go, reply};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     POST "/containers/{id}/exec" Full => create,
@@ -39,6 +39,7 @@ struct Known {
     id: String,
     container: Arc<Container>,
     asked: Asked,
+    keys: DetachKeys,
     /// It may come before the process does.
     size: watch::Sender<TerminalSize>,
     /// How far it is, and since when.
@@ -66,6 +67,7 @@ struct Asked {
     attach_stdout: bool,
     attach_stderr: bool,
     detach: bool,
+    detach_keys: String,
     console_size: Option<[u16; 2]>,
 }
 
@@ -143,7 +145,14 @@ async fn create(engine: &Arc<Engine>, mut call: Call) -> Answer {
     }
     let [rows, columns] = asked.console_size.unwrap_or_default();
     let (id, size) = (container_id(TaskId::from_bits(rand::random())), watch::Sender::new(TerminalSize { rows, columns }));
-    let known = Known { id: id.clone(), container, asked, size, stage: Mutex::new((Stage::Made, Instant::now())) };
+    let known = Known {
+        id: id.clone(),
+        container,
+        keys: DetachKeys::read(&asked.detach_keys)?,
+        asked,
+        size,
+        stage: Mutex::new((Stage::Made, Instant::now())),
+    };
     known.tell(plain, "exec_create");
     engine.execs.add(known);
     reply::created(&json!({ "Id": id }))
@@ -197,7 +206,7 @@ async fn run(plain: &Plain, known: &Known, line: &mut Line) -> Option<Result<i32
         }
     };
     tokio::select! {
-        end = line.join(execution, false) => end,
+        end = line.join(execution, known.keys.clone(), false) => end,
         () = resize => None,
     }
 }
@@ -218,7 +227,7 @@ async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
     reply::json(&json!({
         "ID": known.id, "ContainerID": known.container.id, "Running": stage == Stage::Running, "ExitCode": if let Stage::Ended(code) = stage { code } else { None },
         "ProcessConfig": process, "OpenStdin": asked.attach_stdin, "OpenStdout": asked.attach_stdout, "OpenStderr": asked.attach_stderr,
-        "CanRemove": false, "DetachKeys": "", "Pid": 0,
+        "CanRemove": false, "DetachKeys": asked.detach_keys, "Pid": 0,
     }))
 }
 

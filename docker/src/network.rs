@@ -69,7 +69,8 @@ async fn find(engine: &Engine, reference: &str, scope: &str) -> Result<Value, Fa
         let only = Some(begun.collect::<Vec<_>>()).filter(|begun| begun.len() == 1).map(|begun| begun[0]);
         all.iter().find(|network| network["Name"] == reference).or(only).cloned()
     };
-    let found = match among(own::all(engine)).filter(|own| scope != "swarm" || own["Id"].as_str().and_then(mode_of).is_some()) {
+    let found = match among(own::all(engine)).filter(|own| ["", "local"].contains(&scope) || own["Id"].as_str().and_then(mode_of).is_some())
+    {
         None if scope != "local" => {
             among(swarm::networks::list(engine).await.or_else(|fault| if scope.is_empty() { Ok(Vec::new()) } else { Err(fault) })?)
         }
@@ -131,6 +132,10 @@ async fn prune(engine: &Arc<Engine>, call: Call) -> Answer {
 async fn connect(engine: &Arc<Engine>, mut call: Call) -> Answer {
     let (plain, body) = (engine.plain()?, Value::Object(call.json().await?));
     let container = plain.find(body["Container"].as_str().unwrap_or_default()).await?;
+    // The answer has no place for a warning.
+    if let Some(key) = endpoint::unheeded(&body["EndpointConfig"]).next() {
+        return Err(Fault::refused(format!("{key} would have no effect here: leave it out")));
+    }
     plain.connect(&container, endpoint::read(engine, &call.object, &body["EndpointConfig"]).await?).await?;
     reply::empty(StatusCode::OK)
 }

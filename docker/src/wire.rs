@@ -3,6 +3,7 @@
 //! It knows no noun of the API. The endpoints get a [`Call`] and give an [`Answer`].
 
 mod call;
+mod detach;
 mod fault;
 mod filters;
 pub(crate) mod frame;
@@ -16,6 +17,7 @@ mod unread;
 mod version;
 
 pub(crate) use call::{Call, nanoseconds};
+pub(crate) use detach::DetachKeys;
 pub(crate) use fault::Fault;
 pub(crate) use filters::Filters;
 pub(crate) use reply::Answer;

@@ -9,7 +9,7 @@ use http::StatusCode;
 use super::{logs, named};
 use crate::engine::Engine;
 use crate::wire::hijack::{self, Wanted};
-use crate::wire::{Answer, Call, Fault, reply};
+use crate::wire::{Answer, Call, DetachKeys, Fault, reply};
 
 pub(super) async fn attach(engine: &Arc<Engine>, mut call: Call) -> Answer {
     let (plain, container) = named(engine, &call).await?;
@@ -20,6 +20,7 @@ pub(super) async fn attach(engine: &Arc<Engine>, mut call: Call) -> Answer {
         output: call.flag("stdout"),
         errors: call.flag("stderr"),
     };
+    let keys = DetachKeys::read(call.text("detachKeys"))?;
     let attaching = if call.flag("stream") { Some(plain.attach(&container).await?) } else { None };
     let past = if call.flag("logs") { plain.runtime().logs(container.task, LogOptions::default()).await.ok() } else { None };
     hijack::take(&mut call, wanted, async move |mut line| {
@@ -30,7 +31,7 @@ pub(super) async fn attach(engine: &Arc<Engine>, mut call: Call) -> Answer {
             }
         }
         if let Some(Some(execution)) = futures::future::OptionFuture::from(attaching).await {
-            line.join(execution, wanted.has_terminal).await;
+            line.join(execution, keys, wanted.has_terminal).await;
         }
         line.close().await;
     })

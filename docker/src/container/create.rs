@@ -26,6 +26,8 @@ pub(super) async fn create(engine: &Arc<Engine>, mut call: Call) -> Answer {
     mount_others(plain, &host, &mut wish).await.map_err(not_of_image)?;
     wish::add_anonymous(&mut wish)?;
     find_sources(&host, &wish)?;
+    let settings = body["NetworkingConfig"]["EndpointsConfig"].as_object().into_iter().flat_map(Map::values).chain([&body]);
+    warnings.extend(settings.flat_map(endpoint::unheeded).map(|key| format!("{key} has no effect here.")));
     if wish.spec.network != NetworkMode::Default && !std::mem::take(&mut wish.ports).is_empty() {
         warnings.push(format!("Published ports are discarded when using {} network mode", host.network_mode));
     }

@@ -83,3 +83,9 @@ fn asked(container: &Container, endpoint: &Endpoint) -> Value {
         "IPAMConfig": endpoint.fixed.map(|address| json!({ "IPv4Address": address })),
     })
 }
+
+/// What a client has asked of a place in a network, and does not get.
+pub(crate) fn unheeded(settings: &Value) -> impl Iterator<Item = &'static str> {
+    let paths = ["/MacAddress", "/DriverOpts", "/GwPriority", "/IPAMConfig/IPv6Address", "/IPAMConfig/LinkLocalIPs"];
+    paths.into_iter().filter(|path| settings.pointer(path).is_some_and(go::is_set)).filter_map(|path| path.rsplit('/').next())
+}

@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout};
 use tokio_util::io::{ReaderStream, StreamReader};
 
-use super::{Answer, Call, Version, frame, reply};
+use super::{Answer, Call, DetachKeys, Version, frame, reply};
 
 /// Bytes that are read at once.
 const CHUNK: usize = 64 << 10;
@@ -60,18 +60,20 @@ impl Line {
         say(&mut self.output, self.wanted, is_stderr, bytes).await
     }
 
-    /// Connects a process until it has ended and all its output is sent, and gives how it ended. None when the client went first.
-    /// With `detaches`, the end of his input is that.
-    pub(crate) async fn join(&mut self, execution: Execution, detaches: bool) -> Option<Result<i32, String>> {
-        let (Execution { mut input, output, errors, ended, .. }, Self { input: typed, output: shown, wanted }) = (execution, self);
+    /// Connects a process until it has ended and all its output is sent, and gives how it ended. None when the client went first,
+    /// or left a terminal by his keys. With `detaches`, the end of his input is that too.
+    pub(crate) async fn join(&mut self, execution: Execution, keys: DetachKeys, detaches: bool) -> Option<Result<i32, String>> {
+        let (Execution { input, output, errors, ended, .. }, Self { input: typed, output: shown, wanted }) = (execution, self);
         let wanted = *wanted;
         let feed = async move {
-            if wanted.input {
-                // A process need not read all.
-                let _ = tokio::io::copy_buf(&mut tokio::io::BufReader::with_capacity(CHUNK, typed), &mut input).await;
-            }
-            drop(input);
-            if !(detaches && wanted.input) {
+            let end = match wanted.input {
+                true => feed(typed, input, wanted.has_terminal.then_some(keys)).await,
+                false => {
+                    drop(input);
+                    Fed::Refused
+                }
+            };
+            if !(end == Fed::Left || end == Fed::All && detaches) {
                 std::future::pending::<()>().await;
             }
         };
@@ -103,6 +105,30 @@ impl Line {
             drop(timeout(AFTERMATH, tokio::io::copy(&mut self.input, &mut tokio::io::sink())).await);
         }
     }
+}
+
+/// How a client's input has ended.
+#[derive(PartialEq, Eq)]
+enum Fed {
+    All,
+    /// He has typed his keys.
+    Left,
+    /// The process takes no more.
+    Refused,
+}
+
+async fn feed(from: impl AsyncRead, mut to: impl AsyncWrite + Unpin, mut keys: Option<DetachKeys>) -> Fed {
+    let mut pieces = pin!(pieces(from, false));
+    while let Some((_, piece)) = pieces.next().await {
+        let (passed, has_left) =
+            keys.as_mut().map(|keys| keys.pass(&piece)).map_or((piece, false), |(passed, has_left)| (passed.into(), has_left));
+        match (to.write_all(&passed).await, has_left) {
+            (_, true) => return Fed::Left,
+            (Err(_), false) => return Fed::Refused,
+            (Ok(()), false) => {}
+        }
+    }
+    Fed::All
 }
 
 async fn say(to: &mut (impl AsyncWrite + Unpin), wanted: Wanted, is_stderr: bool, bytes: &[u8]) -> bool {

@@ -11,9 +11,10 @@ use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 
 use crate::overlay;
 use crate::record::Record;
+use crate::standalone::DOCKER_MARK;
 
-/// Where every container has a mount.
-const MOUNTED: [&str; 6] = ["/dev", "/proc", "/sys", "/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
+/// What every container is given.
+const MOUNTED: [&str; 7] = [DOCKER_MARK, "/dev", "/proc", "/sys", "/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 
 /// What became of a path, in the order of docker's numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

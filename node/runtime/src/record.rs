@@ -72,7 +72,8 @@ impl Record {
     pub fn targets(&self) -> Vec<String> {
         let mounts = wanted_mounts(self).into_iter().map(|mount| mount.target);
         let values = self.config.spec.container.values.iter().map(|value| value.target.clone());
-        mounts.chain(values).chain(self.edits.mounts.iter().map(|mount| mount.target.clone())).collect()
+        let mark = self.config.standalone.iter().map(|_| crate::standalone::DOCKER_MARK.to_owned());
+        mounts.chain(mark).chain(values).chain(self.edits.mounts.iter().map(|mount| mount.target.clone())).collect()
     }
 }
 

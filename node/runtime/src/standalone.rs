@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The empty file by which programs know that docker runs them.
+pub(crate) const DOCKER_MARK: &str = "/.dockerenv";
+
 /// See the module. Zero and empty are the usual.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]

@@ -228,8 +228,12 @@ impl Device {
 impl LogConfig {
     fn logging(&self, warnings: &mut Vec<String>) -> Result<Logging, Fault> {
         let word = if self.r#type.is_empty() { LogDriver::JsonFile.word() } else { &self.r#type };
-        let unknown =
-            || Fault::bad(format!("there is no log driver `{word}`: say one of {}", LogDriver::ALL.map(LogDriver::word).join(", ")));
+        let unknown = || {
+            Fault::bad(format!(
+                "logger: no log driver named '{word}' is registered: say one of {}",
+                LogDriver::ALL.map(LogDriver::word).join(", ")
+            ))
+        };
         let driver = LogDriver::named(word).ok_or_else(unknown)?;
         let (options, others): (BTreeMap<_, _>, BTreeMap<_, _>) =
             self.config.clone().into_iter().partition(|(option, _)| driver.knows(option));

@@ -17,6 +17,7 @@ use rustix::thread::{UnshareFlags, unshare_unsafe};
 use crate::overlay;
 use crate::record::{Folder, Record, private_dir};
 use crate::spec::Accounts;
+use crate::standalone::DOCKER_MARK;
 
 /// Largest account file that is read, in bytes.
 const MAX_ACCOUNT_FILE: u64 = 1 << 20;
@@ -40,6 +41,10 @@ pub(super) fn mount(folder: &Folder, record: &Record) -> io::Result<OwnedFd> {
     private_dir(&folder.root())?;
     // The upper folder's mode is that of the root directory inside.
     rustix::fs::chmod(folder.upper(), Mode::from_raw_mode(0o755))?;
+    if record.config.standalone.is_some() {
+        // It is there from the second start on, or the container has put something else in its place.
+        let _ = File::create_new(folder.upper().join(DOCKER_MARK.trim_start_matches('/')));
+    }
     let layers = lower_dirs(folder, &record.layers)?;
     mount_stacked(&layers, &folder.upper(), &folder.work(), &folder.root(), record.config.is_lasting())?;
     Ok(rustix::fs::open(folder.root(), OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?)

@@ -7,7 +7,8 @@ use cluster_lab::{Answer, Lab, processes};
 
 const OURS: &str = "export DOCKER_HOST=unix:///run/cluster/docker.sock;";
 /// Tries a command until it succeeds, and prints what it prints then.
-const UNTIL: &str = r#"until_() { for _ in $(seq 300); do said=$(eval "$1" 2>/dev/null) && echo "$said" && return; sleep 0.2; done; false; };"#;
+const UNTIL: &str =
+    r#"until_() { for _ in $(seq 300); do said=$(eval "$1" 2>/dev/null) && echo "$said" && return; sleep 0.2; done; false; };"#;
 
 fn docker(lab: &Lab, line: &str) -> Answer {
     lab.shell("m1", &format!("{OURS} {UNTIL} {line}"))
@@ -58,10 +59,18 @@ fn they_live_through_the_daemons_end_a_cluster_and_a_loss_of_power() {
     let mut lab = alone(&["m1", "client"]);
     let page = format!("until_ 'curl -sf -m 2 {}:8080/cgi-bin/index.cgi'", lab.ip("m1"));
     let answers = |lab: &Lab| assert_eq!(lab.shell("client", &format!("{UNTIL} {page}")).code, 0, "{}", lab.logs());
-    let states = |lab: &Lab, wanted: &str| must(lab, &format!("until_ 'docker ps -a --format {{{{.Names}}}}={{{{.State}}}} | sort | xargs | grep -x \"{wanted}\"'"));
+    let states = |lab: &Lab, wanted: &str| {
+        must(lab, &format!("until_ 'docker ps -a --format {{{{.Names}}}}={{{{.State}}}} | sort | xargs | grep -x \"{wanted}\"'"))
+    };
     must(&lab, "docker network create net && docker run -d --name site --network net --restart unless-stopped -p 8080:80 web");
-    must(&lab, "docker run -d --name held web && docker pause held && docker create --name made web && docker exec site sh -c 'echo kept >/f; sync'");
-    must(&lab, "docker run -d --name brief --rm web sleep 1001 && docker run -d --name off --restart unless-stopped web && docker stop off");
+    must(
+        &lab,
+        "docker run -d --name held web && docker pause held && docker create --name made web && docker exec site sh -c 'echo kept >/f; sync'",
+    );
+    must(
+        &lab,
+        "docker run -d --name brief --rm web sleep 1001 && docker run -d --name off --restart unless-stopped web && docker stop off",
+    );
     let pid = must(&lab, "docker inspect -f {{.State.Pid}} site");
 
     lab.kill_daemon("m1", "KILL");
@@ -110,7 +119,10 @@ fn who_goes_away_or_does_not_read_leaves_nothing_and_holds_nobody() {
     lab.until("their connections are closed", || (open() < before + 20).then_some(()));
 
     // Its output waits for him, and its removal does not.
-    must(&lab, "docker run --name loud web yes 2>/dev/null </dev/null | sleep 1003 >/dev/null 2>&1 & until_ 'docker logs --tail 1 loud | grep y'");
+    must(
+        &lab,
+        "docker run --name loud web yes 2>/dev/null </dev/null | sleep 1003 >/dev/null 2>&1 & until_ 'docker logs --tail 1 loud | grep y'",
+    );
     must(&lab, "docker rm -f loud site && pkill -xf 'sleep 1003'");
     lab.until("no keeper is left", || (lab.shell("m1", "pgrep -x cluster-keep").code != 0).then_some(()));
 }
