@@ -9,7 +9,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::json;
 
 use super::catalog::Catalog;
-use super::{is_bare, parsed, tell};
+use super::{failure, is_bare, parsed, tell};
 use crate::engine::Engine;
 use crate::wire::{Answer, Call, Fault, reply};
 
@@ -48,8 +48,13 @@ pub(super) async fn load(engine: &Arc<Engine>, mut call: Call) -> Answer {
     // Boxed at once: the compiler cannot prove of such a call within a future that it may be sent.
     let mut daemon = engine.local()?;
     let importing: BoxFuture<'_, _> = Box::pin(daemon.import_image(pieces));
+    let images = match importing.await {
+        Ok(imported) => imported.into_inner().images,
+        // Clients look for it there.
+        Err(status) => return reply::objects(stream::iter([failure(&status.into())])),
+    };
     let mut lines = Vec::new();
-    for image in importing.await?.into_inner().images {
+    for image in images {
         tell(engine, "load", &image.id, &image.id);
         let tags = image.names.iter().filter_map(|name| parsed(name).ok()).filter(|name| name.digest.is_none());
         let mut said: Vec<String> = tags.map(|tag| format!("Loaded image: {}\n", tag.familiar())).collect();

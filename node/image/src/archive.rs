@@ -35,7 +35,13 @@ fn take(inner: &Arc<Inner>, reader: impl Read, name: Option<&ImageRef>) -> Resul
         rename(&mut found, name)?;
     }
     drop(members);
-    let admitted = found.iter().map(|candidate| inner.admit(candidate)).collect::<Result<_, _>>()?;
+    // An image that was here before has other names too, which the archive did not bring.
+    let admit = |candidate: &Candidate| {
+        let mut image = inner.admit(candidate)?;
+        image.names.retain(|name| candidate.names.contains(name));
+        Ok(image)
+    };
+    let admitted = found.iter().map(admit).collect::<Result<_, ImageError>>()?;
     pins.settle();
     Ok(admitted)
 }

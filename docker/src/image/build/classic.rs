@@ -150,12 +150,14 @@ impl Classic {
     }
 }
 
-/// The exit code of a command that failed becomes the client's.
+/// Of a command that failed, scripts know docker's sentence, and its exit code becomes the client's.
 fn failed(fault: &Fault) -> Value {
-    let code = fault.message.lines().next().and_then(|line| line.rsplit_once("exit code ")?.1.parse::<u8>().ok());
-    let mut line = failure(fault);
-    if let Some(code) = code {
-        line["errorDetail"]["code"] = json!(code);
-    }
-    line
+    let command = || {
+        let (step, code) = fault.message.lines().next()?.rsplit_once(": it ended with exit code ")?;
+        Some((step.split_once(": ")?.1.split_once(' ')?.1, code.parse::<u8>().ok()?))
+    };
+    let Some((command, code)) = command() else { return failure(fault) };
+    let shell = if command.starts_with('[') { "" } else { "/bin/sh -c " };
+    let message = format!("The command '{shell}{command}' returned a non-zero code: {code}");
+    json!({ "errorDetail": { "code": code, "message": message }, "error": message })
 }
