@@ -89,7 +89,7 @@ mod tests {
         let attributes = [("name", "web"), ("image", "nginx:1"), ("a", "b")].map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         let event =
             shown(&Event { at_ns: 1, kind: "container", action: "health_status: healthy".to_owned(), id: "abc".to_owned(), attributes });
-        let takes = |key, value| is_chosen(&Filters::read(&json!({ key: [value] }).to_string(), &[key]).unwrap(), &event);
+        let takes = |key: &str, value: &str| is_chosen(&Filters::read(&json!({ key: [value] }).to_string(), &[key]).unwrap(), &event);
         for (key, value) in [("event", "health_status"), ("container", "ab"), ("container", "web"), ("image", "nginx"), ("label", "a=b")] {
             assert!(takes(key, value), "{key}={value}");
         }
