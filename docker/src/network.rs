@@ -1,4 +1,4 @@
-//! Networks: this host's own, `host` and `none`, and on a manager the cluster's, in one list.
+//! Networks: this host's own, `host` and `none`, and the cluster's, in one list. A worker knows those in which it has plain containers.
 
 pub(crate) mod endpoint;
 mod own;
@@ -32,7 +32,7 @@ async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
     let filters = call.filters(&["dangling", "driver", "id", "label", "name", "scope", "type"])?;
     let dangling = filters.flag("dangling")?;
     let mut all = own::all(engine);
-    match swarm::networks::list(engine).await {
+    match overlays(engine).await {
         Ok(overlays) => all.extend(overlays),
         // This host's containers need no manager. Who asks for the cluster's alone must not take none for the answer.
         Err(fault) if !filters.allows("scope", |scope| scope == "local") || !filters.allows("driver", |driver| driver == BRIDGE) => {
@@ -43,6 +43,18 @@ async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
     all.retain(|network| is_chosen(&filters, network) && dangling.is_none_or(|dangling| dangling == is_unused(network)));
     all.iter_mut().for_each(|network| network["Containers"] = json!({}));
     reply::json(&Value::Array(all))
+}
+
+/// The cluster's, each with the plain containers of this host.
+async fn overlays(engine: &Engine) -> Result<Vec<Value>, Fault> {
+    let mut all = swarm::networks::list(engine).await?;
+    for here in own::borrowed(engine) {
+        match all.iter_mut().find(|network| network["Id"] == here["Id"]) {
+            Some(network) => network["Containers"] = here["Containers"].clone(),
+            None => all.push(here),
+        }
+    }
+    Ok(all)
 }
 
 fn is_chosen(filters: &Filters, network: &Value) -> bool {
@@ -71,7 +83,7 @@ async fn find(engine: &Engine, reference: &str, scope: &str) -> Result<Value, Fa
     };
     let found = match among(own::all(engine)).filter(|own| scope != "swarm" || own["Id"].as_str().and_then(mode_of).is_some()) {
         None if scope != "local" => {
-            among(swarm::networks::list(engine).await.or_else(|fault| if scope.is_empty() { Ok(Vec::new()) } else { Err(fault) })?)
+            among(overlays(engine).await.or_else(|fault| if scope.is_empty() { Ok(Vec::new()) } else { Err(fault) })?)
         }
         found => found,
     };
@@ -138,6 +150,8 @@ async fn connect(engine: &Arc<Engine>, mut call: Call) -> Answer {
 async fn disconnect(engine: &Arc<Engine>, mut call: Call) -> Answer {
     let (plain, body) = (engine.plain()?, Value::Object(call.json().await?));
     let container = plain.find(body["Container"].as_str().unwrap_or_default()).await?;
-    plain.disconnect(&container, &plain.network(&call.object).map_or(call.object, |network| network.name)).await?;
+    let by_id = container.wish.endpoints.iter().find(|endpoint| endpoint.network.to_string() == call.object).map(|its| its.name.clone());
+    let name = if let Some(name) = by_id { name } else { endpoint::read(engine, &call.object, &Value::Null).await?.name };
+    plain.disconnect(&container, &name).await?;
     reply::empty(StatusCode::OK)
 }

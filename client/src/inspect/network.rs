@@ -32,7 +32,7 @@ impl NetworkView {
             "Used": self.used,
             "Free": self.free,
             "Services": self.services,
-            "Blocks": self.blocks.iter().map(block).collect::<Vec<_>>(),
+            "Blocks": self.blocks.iter().zip(network.blocks.values()).map(|(view, owner)| block(view, owner.is_lent())).collect::<Vec<_>>(),
             "Peers": self.peers(nodes),
         })
     }
@@ -49,7 +49,7 @@ impl NetworkView {
 }
 
 /// A block belongs to a node, or to the services of all nodes.
-fn block(block: &BlockView) -> Value {
+fn block(block: &BlockView, is_lent: bool) -> Value {
     let mut object = Map::new();
     put(&mut object, "Subnet", json!(block.subnet));
     let node = if block.node_hostname.is_empty() { &block.node } else { &block.node_hostname };
@@ -58,6 +58,8 @@ fn block(block: &BlockView) -> Value {
     if block.node.is_empty() {
         put(&mut object, "Services", json!(true));
     }
-    object.insert("Used".to_owned(), json!(block.used));
+    // How much of it the node's plain containers use, that node alone knows.
+    let (key, value) = if is_lent { ("Lent", json!(true)) } else { ("Used", json!(block.used)) };
+    object.insert(key.to_owned(), value);
     Value::Object(object)
 }

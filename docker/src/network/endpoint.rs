@@ -1,6 +1,6 @@
 //! A container in a network, read from and written as docker's `EndpointSettings`.
 
-use cluster_plain::{BRIDGE, Container, Endpoint, Plain};
+use cluster_plain::{BRIDGE, Container, Endpoint, Plain, meant};
 use cluster_types::{NetworkId, NetworkMode, Subnet};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -33,13 +33,19 @@ pub(crate) async fn read(engine: &Engine, reference: &str, settings: &Value) -> 
     let reference = if reference == "default" { BRIDGE } else { reference };
     let (network, name) = match engine.plain()?.network(reference) {
         Ok(network) => (network.key, network.name),
-        Err(_) if super::find(engine, reference, "swarm").await.is_ok() => {
-            let instead = "publish the service's port, or run this as a job: docker service create --mode replicated-job";
-            return Err(Fault::refused(format!("a plain container cannot join {reference}, a network of the cluster: {instead}")));
-        }
-        Err(_) => (NetworkId::from_bits(0), reference.to_owned()),
+        Err(_) => of_cluster(engine, reference).await?,
     };
     Ok(Endpoint { network, name, aliases, links, fixed })
+}
+
+/// The id and the name of a network of the cluster, as far as this host knows them. A worker asks the managers at the start.
+async fn of_cluster(engine: &Engine, reference: &str) -> Result<(NetworkId, String), Fault> {
+    if let Some(network) = meant(&engine.plain()?.borrowed(), reference) {
+        return Ok((network.id, network.name.clone()));
+    }
+    let found = super::find(engine, reference, "swarm").await.unwrap_or_default();
+    let id = found["Id"].as_str().and_then(|id| id.parse().ok());
+    Ok((id.unwrap_or(NetworkId::from_bits(0)), found["Name"].as_str().unwrap_or(reference).to_owned()))
 }
 
 /// Those of a container, by their networks' names.
@@ -47,7 +53,8 @@ pub(crate) fn all(plain: &Plain, container: &Container) -> Map<String, Value> {
     let built_in = |name: &str| vec![(name.to_owned(), shown(container, NetworkId::from_bits(0), own::built_in(name).id(), None))];
     let own = container.wish.endpoints.iter().map(|endpoint| {
         let network = plain.network(&endpoint.name).ok().filter(|network| network.key == endpoint.network);
-        let (id, subnet) = network.map_or((String::new(), None), |network| (network.id(), network.subnet));
+        let of_cluster = || plain.cluster_network(endpoint.network).map(|view| (view.id.to_string(), Some(view.subnet)));
+        let (id, subnet) = network.map(|network| (network.id(), network.subnet)).or_else(of_cluster).unwrap_or_default();
         (endpoint.name.clone(), go::overlaid(shown(container, endpoint.network, id, subnet), &asked(container, endpoint)))
     });
     let of_task = container.state.addresses.iter().filter_map(|has| plain.cluster_network(has.network));

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use cluster_client::{NETWORK_DRIVER, NETWORK_SCOPE};
 use cluster_plain::{Container, Network, Plain};
-use cluster_types::{NetworkId, Subnet};
+use cluster_types::{NetworkId, NetworkView, Subnet};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -103,6 +104,19 @@ pub(super) fn all(engine: &Engine) -> Vec<Value> {
     let others =
         [("host", "host"), ("none", "null")].map(|(name, driver)| go::overlaid(shown(&built_in(name), &[]), &json!({ "Driver": driver })));
     plain.networks().iter().map(|network| shown(network, &containers)).chain(others).collect()
+}
+
+/// Those of the cluster in which this host has plain containers, with what it knows of them.
+pub(super) fn borrowed(engine: &Engine) -> Vec<Value> {
+    let Ok(plain) = engine.plain() else { return Vec::new() };
+    let (networks, containers) = (plain.borrowed(), plain.containers());
+    let one = |view: NetworkView| {
+        let network =
+            Network { key: view.id, created_ns: 0, subnet: Some(view.subnet), is_internal: view.internal, ..Network::named(&view.name) };
+        let other = json!({ "Id": view.id.to_string(), "Scope": NETWORK_SCOPE, "Driver": NETWORK_DRIVER, "Attachable": true });
+        go::overlaid(shown(&network, &containers), &other)
+    };
+    networks.into_iter().map(one).collect()
 }
 
 /// `host` or `none`.

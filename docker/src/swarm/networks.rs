@@ -82,5 +82,9 @@ pub(crate) async fn remove(engine: &Engine, id: &str) -> Result<(), Fault> {
     let NetworkView { network, services, .. } = memory::one(&engine.client, id).await?;
     let request = || pb::RemoveNetworkRequest { reference: network.id.to_string(), request_id: request_id() };
     let is_used = !services.is_empty() || network.id == DEFAULT_NETWORK;
-    removal::when_free(is_used, || async { answer(engine.client.control().remove_network(request())).await }).await
+    let remove = || async { answer(engine.client.control().remove_network(request())).await };
+    if !is_used && network.loans().next().is_some() {
+        return removal::within(removal::GIVING_BACK, remove).await;
+    }
+    removal::when_free(is_used, remove).await
 }

@@ -10,6 +10,8 @@ use crate::wire::Fault;
 
 /// Some times the usual grace of a container, and less than clients wait.
 const PATIENCE: Duration = Duration::from_secs(45);
+/// For a host to give back the block of plain containers that have just ended. Others may run for ever.
+pub(super) const GIVING_BACK: Duration = Duration::from_secs(3);
 const AGAIN: Duration = Duration::from_millis(250);
 
 /// Asks until it is gone. What a service uses stays so, and is refused at once.
@@ -17,12 +19,18 @@ pub(super) async fn when_free<T, F>(is_used: bool, remove: impl Fn() -> F) -> Re
 where
     F: Future<Output = Result<T, Failure>>,
 {
+    within(if is_used { Duration::ZERO } else { PATIENCE }, remove).await
+}
+
+/// Asks until it is gone, or for so long.
+pub(super) async fn within<T, F>(patience: Duration, remove: impl Fn() -> F) -> Result<(), Fault>
+where
+    F: Future<Output = Result<T, Failure>>,
+{
     let begun = Instant::now();
     loop {
         match remove().await.map(drop) {
-            Err(failure) if !is_used && failure.code.as_deref() == Some(code::PRECONDITION) && begun.elapsed() < PATIENCE => {
-                sleep(AGAIN).await
-            }
+            Err(failure) if failure.code.as_deref() == Some(code::PRECONDITION) && begun.elapsed() < patience => sleep(AGAIN).await,
             removed => return Ok(removed?),
         }
     }

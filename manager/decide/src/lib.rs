@@ -20,6 +20,7 @@ mod enforce;
 pub mod images;
 mod job;
 pub mod liveness;
+pub mod loans;
 pub mod membership;
 mod moving;
 pub mod network;

@@ -17,7 +17,7 @@ pub struct Usage {
     pub tasks: u64,
     /// By services.
     pub services: u64,
-    /// By nobody.
+    /// By nobody, and not lent to a node.
     pub free: u64,
 }
 
@@ -42,7 +42,8 @@ pub fn usage(view: &View, network: &Network) -> Usage {
             Holder::Service(_) => usage.services += 1,
         }
     }
-    usage.free = network.subnet.size().saturating_sub(usage.tasks + usage.services);
+    let lent: u64 = network.loans().filter_map(|(number, ..)| network.block(number)).map(Subnet::size).sum();
+    usage.free = network.subnet.size().saturating_sub(usage.tasks + usage.services + lent);
     usage
 }
 

@@ -1,6 +1,7 @@
 //! The dispatcher: the sessions with the agents of all nodes. Only the leader has any; another manager sends agents to it.
 
 mod leave;
+mod loans;
 pub(crate) mod routes;
 mod session;
 
@@ -79,6 +80,18 @@ impl Dispatcher for DispatcherService {
         let node = Caller::of(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node can leave"))?;
         leave::leave(&self.core, node, request.into_inner().force).await?;
         Ok(Response::new(pb::LeaveClusterResponse {}))
+    }
+
+    async fn borrow(&self, request: Request<pb::BorrowRequest>) -> Result<Response<pb::BorrowResponse>, Status> {
+        let node = Caller::of(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node can borrow"))?;
+        loans::lend(&self.core, node, request.get_ref()).await?;
+        Ok(Response::new(pb::BorrowResponse {}))
+    }
+
+    async fn give_back(&self, request: Request<pb::GiveBackRequest>) -> Result<Response<pb::GiveBackResponse>, Status> {
+        let node = Caller::of(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node has borrowed"))?;
+        loans::take_back(&self.core, node, &request.get_ref().loans).await?;
+        Ok(Response::new(pb::GiveBackResponse {}))
     }
 }
 

@@ -41,6 +41,7 @@ impl State {
         self.check_volumes(&mut problems);
         self.check_networks(&mut problems);
         self.check_addresses(&mut problems);
+        self.check_loans(&mut problems);
         self.check_generics(&mut problems);
         if !self.requests.is_sound() {
             problems.push("the memory of requests does not fit together or is over its bound".to_owned());
@@ -158,6 +159,19 @@ impl State {
             let owner = task.node.map(BlockOwner::Node);
             let outside = task.addresses.iter().find(|has| self.owner(has.network, has.address) != owner);
             problems.extend(outside.map(|has| format!("task {}: {} is not of a block of its node", task.id, has.address)));
+        }
+    }
+
+    /// No task or service has an address of a block that is lent, and no node has borrowed more than it may.
+    fn check_loans(&self, problems: &mut Vec<String>) {
+        for network in self.networks.rows() {
+            for (number, node, _) in network.loans() {
+                let used = network.block(number).and_then(|block| self.addresses.within(block).next());
+                problems.extend(used.map(|(address, _)| format!("{address} is given, though its block is lent")));
+                if network.lent_to(node) > network.loan_limit() {
+                    problems.push(format!("node {node} has borrowed too much of network {}", network.id));
+                }
+            }
         }
     }
 

@@ -17,6 +17,18 @@ fn refuse(key: ObjectKey, reason: impl Into<String>) -> Checked {
     Err(Rejection::Refused { key, reason: reason.into() })
 }
 
+/// A loan is made once, and within the network's limit.
+fn check_loan(network: &Network, node: NodeId, owner: BlockOwner) -> Checked {
+    let key = ObjectKey::Network(network.id);
+    if network.blocks.values().any(|has| *has == owner) {
+        return refuse(key, "this loan has its block already");
+    }
+    if network.lent_to(node) >= network.loan_limit() {
+        return refuse(key, format!("a node may borrow no more than {} of its blocks", network.loan_limit()));
+    }
+    Ok(())
+}
+
 impl State {
     /// Whose the block is that an address is in.
     pub(crate) fn owner(&self, network: NetworkId, address: Ipv4Addr) -> Option<BlockOwner> {
@@ -46,6 +58,9 @@ impl State {
         if let Some(service) = self.services.index().in_network(id).next().and_then(|service| self.services.get(service)) {
             return refuse(key, format!("service {} uses it", service.spec.name));
         }
+        if let Some((_, node, _)) = network.loans().next() {
+            return refuse(key, format!("it has active endpoints: containers of no service{}", self.on_node(node)));
+        }
         match self.addresses.within(network.subnet).next() {
             Some((_, Holder::Task(task))) => refuse(key, format!("task {} has not ended yet{}", task.short(), self.whereabouts(task))),
             Some((_, Holder::Service(service))) => refuse(key, format!("an address of service {} is not given back yet", service.short())),
@@ -55,8 +70,11 @@ impl State {
 
     /// Where a task is, for people, and what to do when that does not answer.
     fn whereabouts(&self, task: TaskId) -> String {
-        let node = self.tasks.get(task).and_then(|task| self.nodes.get(task.node?));
-        let Some(node) = node else { return String::new() };
+        self.tasks.get(task).and_then(|task| task.node).map(|node| self.on_node(node)).unwrap_or_default()
+    }
+
+    fn on_node(&self, node: NodeId) -> String {
+        let Some(node) = self.nodes.get(node) else { return String::new() };
         let advice = if node.status.state == NodeState::Down { ", which is down: remove the node if it will not come back" } else { "" };
         format!(" on node {}{advice}", node.description.hostname)
     }
@@ -119,10 +137,14 @@ impl State {
         let network = self.networks.get(id).ok_or(Rejection::Missing(key))?;
         match step {
             NetworkStep::Claim(number, _) if network.block(*number).is_none() => refuse(key, format!("it has no block {number}")),
-            NetworkStep::Claim(_, BlockOwner::Node(node)) if self.nodes.get(*node).is_none() => {
+            NetworkStep::Claim(_, BlockOwner::Node(node) | BlockOwner::Lent { node, .. }) if self.nodes.get(*node).is_none() => {
                 Err(Rejection::Missing(ObjectKey::Node(*node)))
             }
-            NetworkStep::Claim(..) => Ok(()),
+            NetworkStep::Claim(_, owner @ BlockOwner::Lent { node, .. }) => check_loan(network, *node, *owner),
+            NetworkStep::Claim(..) | NetworkStep::TakeBack(..) => Ok(()),
+            NetworkStep::Release(number) if network.loans().any(|(lent, node, _)| lent == *number && self.nodes.get(node).is_some()) => {
+                refuse(key, format!("block {number} is lent"))
+            }
             NetworkStep::Release(number) => {
                 let used = network.block(*number).and_then(|block| self.addresses.within(block).next());
                 used.map_or(Ok(()), |(address, _)| refuse(key, format!("block {number} is in use: {address}")))

@@ -1,7 +1,9 @@
 //! The steps of single fields: which are accepted, for they only go forward. What an accepted one does is said beside the steps
 //! (`cluster_types::effect`). Called by [`crate::apply`] on a copy of the object; an error is the reason of the rejection.
 
-use cluster_types::{Content, Named, Network, NetworkSpec, NetworkStep, Node, NodeId, NodeStep, Task, TaskState, TaskStep, bug};
+use cluster_types::{
+    BlockOwner, Content, Named, Network, NetworkSpec, NetworkStep, Node, NodeId, NodeStep, Task, TaskState, TaskStep, bug,
+};
 
 use crate::table::Stamp;
 
@@ -90,6 +92,7 @@ pub(crate) fn step_network(network: &mut Network, step: &NetworkStep) -> Result<
         NetworkStep::Release(number) => {
             network.blocks.remove(number);
         }
+        NetworkStep::TakeBack(node, loan) => network.blocks.retain(|_, owner| *owner != BlockOwner::Lent { node: *node, loan: *loan }),
     }
     Ok(())
 }

@@ -257,7 +257,8 @@ impl View {
     pub fn format(&self) -> Format {
         let named = self.state.named.rows().map(|named| named.format()).max().unwrap_or_default();
         let cluster = self.cluster().map_or(Format::FIRST, |cluster| cluster.format());
-        self.services().map(|service| service.spec.format()).fold(named.max(cluster), Format::max)
+        let networks = self.networks().map(|network| network.format());
+        self.services().map(|service| service.spec.format()).chain(networks).fold(named.max(cluster), Format::max)
     }
 
     /// The services whose current spec takes part in a network, by id.

@@ -157,6 +157,7 @@ async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<Ending, D
     if let Some(registry) = &daemon.host.containers.registry {
         registry.start(&daemon);
     }
+    let _lender = crate::lender::start(&daemon);
     let _monitors = match daemon.host.config.metrics {
         Some(address) => Some(metrics::open(address, Arc::clone(&daemon)).await?),
         None => None,

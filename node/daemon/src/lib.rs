@@ -25,6 +25,7 @@ mod init;
 mod join;
 pub mod keyring;
 mod leave;
+mod lender;
 mod local;
 mod lock;
 pub mod machine;

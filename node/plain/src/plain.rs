@@ -5,6 +5,7 @@ mod attend;
 mod create;
 mod enter;
 mod entry;
+mod loans;
 mod networks;
 mod open;
 mod remove;
@@ -24,11 +25,12 @@ use cluster_runtime::EmbeddedRuntime;
 use cluster_types::{NetworkId, Subnet};
 
 pub use enter::{Attaching, Until};
+pub use loans::meant;
 pub use start::start_code;
 pub use stop::Stop;
 
 use crate::shelf::Shelf;
-use crate::{Container, Journal, Network, PlainError, Volume};
+use crate::{Container, Journal, Lender, Network, PlainError, Volume};
 use entry::Entry;
 
 /// What plain containers are given by the daemon.
@@ -51,7 +53,13 @@ pub struct Plain {
     containers: Shelf,
     networks: Shelf,
     volumes: Shelf,
+    /// Has [`Book::ending`].
+    endings: Shelf,
     book: Mutex<Book>,
+    /// None until the daemon knows whether it is in a cluster.
+    lender: tokio::sync::watch::Sender<Option<Arc<dyn Lender>>>,
+    /// Held from the look for a borrowed address until a container has it, and while loans are chosen to end.
+    lending: tokio::sync::Mutex<()>,
     journal: Journal,
     /// Held while a network is made or removed, or the data path is told.
     networking: tokio::sync::Mutex<()>,
@@ -71,6 +79,8 @@ struct Book {
     used: BTreeSet<NetworkId>,
     /// The address that each network gave last.
     last: BTreeMap<NetworkId, Ipv4Addr>,
+    /// Loans that the managers may have been told to end. Their blocks give no address any more, though the view still has them.
+    ending: BTreeSet<u64>,
 }
 
 impl Book {

@@ -17,7 +17,7 @@ type Links<'a> = BTreeMap<(NetworkId, &'a str), Vec<String>>;
 pub(crate) fn items<'a>(networks: impl Iterator<Item = &'a Network>, containers: &[Arc<Container>]) -> ViewItems {
     let networks = networks.filter_map(|network| {
         let (id, name, internal) = (network.key, network.name.clone(), network.is_internal);
-        Some(ViewItem::Network(NetworkView { id, name, subnet: network.subnet?, internal }))
+        Some(ViewItem::Network(NetworkView { id, name, subnet: network.subnet?, internal, lent: Vec::new() }))
     });
     let links = links(containers);
     let names = containers.iter().filter_map(|container| service(container, &links));

@@ -157,10 +157,12 @@ pub enum ServiceStep {
 /// A change of one field of a network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NetworkStep {
-    /// A block gets an owner. Rejected when it has one, does not exist, or the node is gone.
+    /// A block gets an owner. Rejected when it has one, does not exist, the node is gone or may borrow no more.
     Claim(u32, BlockOwner),
-    /// A block is free again. Rejected while an address of it is in use.
+    /// A block is free again. Rejected while an address of it is in use, or it is lent to a node that is still there.
     Release(u32),
+    /// A node gives back the block of a loan. Nothing happens when it has no such loan.
+    TakeBack(NodeId, u64),
 }
 
 /// A change of one part of a named object.

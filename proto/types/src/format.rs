@@ -3,7 +3,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Change, Cluster, Content, MountKind, Named, NamedStep, Node, NodeLoss, Object, ObjectKey, ServiceSpec, ServiceStep, TaskStep};
+use crate::{
+    Change, Cluster, Content, MountKind, Named, NamedStep, Network, NetworkStep, Node, NodeLoss, Object, ObjectKey, ServiceSpec,
+    ServiceStep, TaskStep,
+};
 
 /// The newest words that a build knows, or that something is written in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
@@ -37,8 +40,10 @@ impl Format {
     pub const ORIGINS: Self = Self(11);
     /// Routes, their certificates, and canaries that are judged by their requests.
     pub const ROUTES: Self = Self(12);
+    /// Blocks of networks that are lent to nodes.
+    pub const LOANS: Self = Self(13);
     /// What this build knows.
-    pub const NEWEST: Self = Self::ROUTES;
+    pub const NEWEST: Self = Self::LOANS;
 
     /// Whether all builds know it.
     #[must_use]
@@ -61,6 +66,8 @@ impl Change {
             Self::Named(..) | Self::Service(_, ServiceStep::Renew { .. }) => Format::VALUES,
             Self::Task(_, TaskStep::Beside(_)) => Format::NETWORKS,
             Self::Service(_, ServiceStep::Judge { .. }) => Format::ROUTES,
+            Self::Network(_, NetworkStep::Claim(_, owner)) if owner.is_lent() => Format::LOANS,
+            Self::Network(_, NetworkStep::TakeBack(..)) => Format::LOANS,
             Self::Remove { .. } | Self::Task(..) | Self::Node(..) | Self::Service(..) | Self::Network(..) => Format::FIRST,
         }
     }
@@ -74,8 +81,17 @@ impl Object {
             Self::Named(named) => named.format(),
             Self::Service(service) => service.spec.format(),
             Self::Cluster(cluster) => cluster.format(),
-            Self::Node(_) | Self::Task(_) | Self::Network(_) => Format::FIRST,
+            Self::Network(network) => network.format(),
+            Self::Node(_) | Self::Task(_) => Format::FIRST,
         }
+    }
+}
+
+impl Network {
+    /// What a node must know to read it.
+    #[must_use]
+    pub fn format(&self) -> Format {
+        if self.loans().next().is_some() { Format::LOANS } else { Format::FIRST }
     }
 }
 

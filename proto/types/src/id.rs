@@ -84,6 +84,13 @@ impl<K> Id<K> {
     pub fn short(self) -> String {
         self.to_string()[..12].to_owned()
     }
+
+    /// Whether a text is this id, whole or cut no shorter than [`Id::short`]: less may be the name of something else.
+    #[must_use]
+    pub fn is_written(self, text: &str) -> bool {
+        let whole = self.to_string();
+        whole.starts_with(text) && text.starts_with(&self.short())
+    }
 }
 
 impl<K> fmt::Display for Id<K> {

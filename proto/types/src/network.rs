@@ -2,7 +2,8 @@
 //!
 //! A network owns a subnet of the cluster's pool. The subnet is cut into blocks; each block belongs to a node, whose tasks get their
 //! addresses from it, or to the services, whose addresses (VIPs) come from it. So a host needs one route for each block of another host,
-//! never one for each container: what a host must know grows with the hosts, not with what runs there.
+//! never one for each container: what a host must know grows with the hosts, not with what runs there. A block may also be lent to a
+//! node, which gives its addresses to containers of no service by itself.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -15,6 +16,8 @@ use crate::{Meta, NetworkId, NodeId, Protocol, PublishedPort, Subnet};
 pub const DEFAULT_NETWORK: NetworkId = NetworkId::from_bits(1);
 /// Its name.
 pub const DEFAULT_NETWORK_NAME: &str = "default";
+/// Blocks of one network that a node may have borrowed at most.
+const LOANS: u64 = 4;
 
 /// What users want of a network.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -44,7 +47,7 @@ pub struct Network {
     pub spec: NetworkSpec,
     /// Its addresses. Chosen when it is made; never changes.
     pub subnet: Subnet,
-    /// Who has which block, by the block's number. Written by allocate.
+    /// Who has which block, by the block's number. Written by allocate, and for nodes that borrow.
     pub blocks: BTreeMap<u32, BlockOwner>,
 }
 
@@ -55,9 +58,53 @@ pub enum BlockOwner {
     Node(NodeId),
     /// Addresses of services (VIPs).
     Services,
+    /// Addresses that a node gives to containers of no service. Which of them are in use, it alone knows.
+    Lent {
+        /// To whom.
+        node: NodeId,
+        /// What the node calls this loan: a request that comes late or twice never means a later one.
+        loan: u64,
+    },
+}
+
+impl BlockOwner {
+    /// The node to which its addresses lead.
+    #[must_use]
+    pub fn node(self) -> Option<NodeId> {
+        match self {
+            Self::Node(node) | Self::Lent { node, .. } => Some(node),
+            Self::Services => None,
+        }
+    }
+
+    /// Whether the state does not know which of its addresses are in use.
+    #[must_use]
+    pub fn is_lent(self) -> bool {
+        matches!(self, Self::Lent { .. })
+    }
 }
 
 impl Network {
+    /// The blocks that are lent: the number, the node and the loan of each.
+    pub fn loans(&self) -> impl Iterator<Item = (u32, NodeId, u64)> {
+        self.blocks.iter().filter_map(|(number, owner)| match *owner {
+            BlockOwner::Lent { node, loan } => Some((*number, node, loan)),
+            BlockOwner::Node(_) | BlockOwner::Services => None,
+        })
+    }
+
+    /// How many blocks one node may have borrowed: a quarter of them at most, so that one that was taken over cannot drain it.
+    #[must_use]
+    pub fn loan_limit(&self) -> u64 {
+        if self.spec.attachable { (self.block_count() / 4).clamp(1, LOANS) } else { 0 }
+    }
+
+    /// How many a node has.
+    #[must_use]
+    pub fn lent_to(&self, node: NodeId) -> u64 {
+        self.loans().filter(|(_, to, _)| *to == node).count() as u64
+    }
+
     /// Prefix of its blocks: half of the subnet's host bits, at most 64 addresses each.
     #[must_use]
     pub fn block_prefix(&self) -> u8 {

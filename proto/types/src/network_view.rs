@@ -78,6 +78,9 @@ pub struct NetworkView {
     pub subnet: Subnet,
     /// Whether it has no way out.
     pub internal: bool,
+    /// The blocks of it that are lent to this node, by their loans.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lent: Vec<(u64, Subnet)>,
 }
 
 /// A service.

@@ -19,7 +19,7 @@ pub(super) fn release(draft: &Draft<'_>, pools: &mut Pools) {
 
 /// The blocks of nodes that are gone, as far as something of them can have changed.
 fn orphaned(draft: &Draft<'_>) -> BTreeSet<(NetworkId, u32)> {
-    let is_gone = |owner: &BlockOwner| matches!(owner, BlockOwner::Node(node) if draft.node(*node).is_none());
+    let is_gone = |owner: &BlockOwner| owner.node().is_some_and(|node| draft.node(node).is_none());
     if draft.is_full() || draft.nodes_due().iter().any(|node| draft.node(*node).is_none()) {
         let blocks = draft.view.networks().flat_map(|network| network.blocks.iter().map(|(number, owner)| (network.id, *number, owner)));
         return blocks.filter(|(_, _, owner)| is_gone(owner)).map(|(network, number, _)| (network, number)).collect();

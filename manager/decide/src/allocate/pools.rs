@@ -87,6 +87,11 @@ impl Pools {
         Ok(choice.address)
     }
 
+    /// A whole block for an owner that has none.
+    pub(crate) fn take_block(&mut self, view: &View, network: NetworkId, owner: BlockOwner) -> Result<(), Lack> {
+        self.take(view, [network], owner, 0).map(drop)
+    }
+
     /// Why an owner would get no addresses. It gives none.
     pub(crate) fn lack(&mut self, view: &View, networks: &[NetworkId], owner: BlockOwner) -> Option<Lack> {
         let choose = |network: &NetworkId| self.pool(view, *network)?.choose(view, owner, 0).map(drop);
@@ -184,7 +189,7 @@ impl Pool {
         let number = self.network.block_of(address)?;
         let bit = 1 << self.network.block(number)?.index(address)?;
         let (used, is_claimed) = (self.used(view, number), self.owner(number) == Some(BlockOwner::Services));
-        let is_free = if is_claimed { used & bit == 0 } else { used == 0 };
+        let is_free = if is_claimed { used & bit == 0 } else { used == 0 && !self.owner(number).is_some_and(BlockOwner::is_lent) };
         is_free.then_some(Choice { address: TaskAddress { network: self.network.id, address }, block: number, bit, is_claimed })
     }
 
@@ -210,7 +215,7 @@ impl Pool {
     }
 
     /// A block that nobody has, or that its owner does not use: of a node that is gone, then of an owner that has others, then of any that
-    /// can be reached.
+    /// can be reached. Whether one that is lent is used, nobody here knows.
     fn spare(&mut self, view: &View, asker: BlockOwner) -> Option<u32> {
         if let Some(block) = self.unowned(asker) {
             return Some(block);
@@ -218,7 +223,7 @@ impl Pool {
         if self.is_spent {
             return None;
         }
-        let mut owned: Vec<(u32, BlockOwner)> = self.blocks().filter(|(_, owner)| *owner != asker).collect();
+        let mut owned: Vec<(u32, BlockOwner)> = self.blocks().filter(|(_, owner)| *owner != asker && !owner.is_lent()).collect();
         owned.retain(|(block, _)| self.used(view, *block) == 0);
         let idle = owned.into_iter().min_by_key(|(block, owner)| (self.worth(view, *owner), *block));
         self.is_spent = idle.is_none();

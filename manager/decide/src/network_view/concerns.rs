@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_state::View;
-use cluster_types::{BlockOwner, Event, EventKind, Network, NetworkId, Node, NodeId, Object, Service, Task, bug};
+use cluster_types::{Event, EventKind, Network, NetworkId, Node, NodeId, Object, Service, Task, bug};
 
 use super::fabric::node_is_ready;
 use super::{is_attached, routing, takes_traffic};
@@ -85,7 +85,7 @@ fn of_node(view: &View, before: Option<&Node>, after: Option<&Node>) -> Concerne
 /// Every node knows which blocks the others have. The name and the subnet never change.
 fn of_network(before: Option<&Network>, after: Option<&Network>) -> Concerned {
     let of_nodes = |network: &Network| {
-        let blocks = network.blocks.iter().filter(|(_, owner)| matches!(owner, BlockOwner::Node(_)));
+        let blocks = network.blocks.iter().filter(|(_, owner)| owner.node().is_some());
         blocks.map(|(number, owner)| (*number, *owner)).collect::<Vec<_>>()
     };
     if before.map(of_nodes).unwrap_or_default() == after.map(of_nodes).unwrap_or_default() { Concerned::nobody() } else { Concerned::All }
@@ -140,11 +140,7 @@ fn senders(view: &View, task: &Task) -> Concerned {
     }
 }
 
-/// The nodes that have tasks in a network: they have blocks of it.
+/// The nodes that have containers in a network: they have blocks of it.
 fn members(view: &View, network: NetworkId) -> Vec<NodeId> {
-    let owner = |owner: &BlockOwner| match owner {
-        BlockOwner::Node(node) => Some(*node),
-        BlockOwner::Services => None,
-    };
-    view.network(network).map(|network| network.blocks.values().filter_map(owner).collect()).unwrap_or_default()
+    view.network(network).map(|network| network.blocks.values().filter_map(|owner| owner.node()).collect()).unwrap_or_default()
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::{
-    Event, Items, NetworkId, NetworkView, Node, NodeId, NodeState, NodeValue, Object, OwnView, ServiceId, ViewItem, ViewItems, ViewKey,
+    Event, Items, Network, NetworkId, NetworkView, Node, NodeId, NodeState, NodeValue, Object, OwnView, ServiceId, ViewItem, ViewItems,
+    ViewKey,
 };
 
 use super::peers::Peers;
@@ -13,11 +14,15 @@ use super::prepared::Prepared;
 use super::routing::{self, ForRouters};
 use super::{is_attached, takes_traffic};
 
+type Borrowed = BTreeMap<NodeId, BTreeMap<NetworkId, NetworkView>>;
+
 /// What the views of all nodes share. Cheap to read from many sessions at once; one writer lets it follow the events.
 #[derive(Debug, Clone, Default)]
 pub struct Fabric {
     peers: Peers,
     networks: BTreeMap<NetworkId, Arc<ViewItem>>,
+    /// The same as those nodes see them that have borrowed blocks.
+    borrowed: Borrowed,
     services: BTreeMap<ServiceId, Arc<Prepared>>,
     /// Those that the world reaches on every node.
     published: BTreeSet<ServiceId>,
@@ -28,7 +33,7 @@ impl Fabric {
     /// All of a state. Walks over all tasks.
     #[must_use]
     pub fn of(view: &View) -> Self {
-        let mut fabric = Self { peers: Peers::of(view), for_routers: ForRouters::of(view), ..Self::default() };
+        let mut fabric = Self { peers: Peers::of(view), borrowed: borrowed(view), for_routers: ForRouters::of(view), ..Self::default() };
         view.networks().for_each(|network| fabric.look_at_network(view, network.id));
         view.services().for_each(|service| fabric.look_at_service(view, service.id));
         fabric
@@ -36,9 +41,9 @@ impl Fabric {
 
     /// What one node needs of it.
     pub(super) fn for_node(view: &View, node: NodeId) -> Self {
-        let mut fabric = Self { peers: Peers::of(view), for_routers: ForRouters::of(view), ..Self::default() };
+        let mut fabric = Self { peers: Peers::of(view), borrowed: borrowed(view), for_routers: ForRouters::of(view), ..Self::default() };
         view.services().filter(|service| service.faces_world()).for_each(|it| fabric.look_at_service(view, it.id));
-        for network in local_networks(view, node) {
+        for network in fabric.local_networks(view, node) {
             fabric.look_at_network(view, network);
             view.services_in_network(network).for_each(|service| fabric.look_at_service(view, service.id));
         }
@@ -75,6 +80,7 @@ impl Fabric {
         }
         if blocks_moved {
             self.peers.follow_blocks(view);
+            self.borrowed = borrowed(view);
         }
         services.into_iter().for_each(|service| self.look_at_service(view, service));
     }
@@ -83,10 +89,11 @@ impl Fabric {
     #[must_use]
     pub fn wanted(&self, view: &View, node: NodeId) -> ViewItems {
         let Some(own) = own(view, node) else { return ViewItems::new() };
-        let local = local_networks(view, node);
+        let local = self.local_networks(view, node);
         let mut items = self.peers.items(node);
         items.insert(ViewKey::Own, Arc::new(ViewItem::Own(own)));
         items.extend(local.iter().filter_map(|id| Some((ViewKey::Network(*id), Arc::clone(self.networks.get(id)?)))));
+        items.extend(self.borrowed_by(node).map(|network| (ViewKey::Network(network.id), Arc::new(ViewItem::Network(network.clone())))));
         items.extend(view.node(node).and_then(|node| self.for_routers.item(node)).map(|item| (ViewKey::Routing, item)));
         let in_local = local.iter().flat_map(|network| view.services_in_network(*network)).map(|service| service.id);
         for id in in_local.chain(self.published.iter().copied()) {
@@ -103,13 +110,22 @@ impl Fabric {
         self.for_routers.certificates(node)
     }
 
+    /// The networks of the tasks on a node, and those of which it has borrowed blocks.
+    fn local_networks(&self, view: &View, node: NodeId) -> BTreeSet<NetworkId> {
+        let addresses = view.tasks_on_node(node).filter(|task| is_attached(task)).flat_map(|task| &task.addresses);
+        addresses.map(|has| has.network).chain(self.borrowed_by(node).map(|network| network.id)).collect()
+    }
+
+    fn borrowed_by(&self, node: NodeId) -> impl Iterator<Item = &NetworkView> {
+        self.borrowed.get(&node).into_iter().flat_map(BTreeMap::values)
+    }
+
     fn look_at_network(&mut self, view: &View, id: NetworkId) {
         let Some(network) = view.network(id) else {
             self.networks.remove(&id);
             return;
         };
-        let (name, internal) = (network.spec.name.clone(), network.spec.internal);
-        let item = ViewItem::Network(NetworkView { id, name, subnet: network.subnet, internal });
+        let item = ViewItem::Network(seen(network));
         if self.networks.get(&id).is_none_or(|has| **has != item) {
             self.networks.insert(id, Arc::new(item));
         }
@@ -148,9 +164,21 @@ fn own(view: &View, node: NodeId) -> Option<OwnView> {
     Some(OwnView { node, number: view.node(node)?.number?, pool })
 }
 
-/// The networks of the tasks on a node.
-fn local_networks(view: &View, node: NodeId) -> BTreeSet<NetworkId> {
-    view.tasks_on_node(node).filter(|task| is_attached(task)).flat_map(|task| task.addresses.iter().map(|has| has.network)).collect()
+/// A network as a node sees it that has borrowed nothing.
+fn seen(network: &Network) -> NetworkView {
+    let (name, internal) = (network.spec.name.clone(), network.spec.internal);
+    NetworkView { id: network.id, name, subnet: network.subnet, internal, lent: Vec::new() }
+}
+
+fn borrowed(view: &View) -> Borrowed {
+    let mut borrowed = Borrowed::new();
+    for network in view.networks().filter(|network| network.spec.attachable) {
+        for (number, node, loan) in network.loans() {
+            let seen = borrowed.entry(node).or_default().entry(network.id).or_insert_with(|| seen(network));
+            seen.lent.extend(network.block(number).map(|block| (loan, block)));
+        }
+    }
+    borrowed
 }
 
 pub(super) fn node_is_ready(node: &Node) -> bool {

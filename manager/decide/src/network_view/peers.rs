@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{BlockOwner, Node, NodeId, PeerView, Subnet, ViewItem, ViewItems, ViewKey};
+use cluster_types::{Node, NodeId, PeerView, Subnet, ViewItem, ViewItems, ViewKey};
 
 /// All nodes that take part in the overlay. Any of them can be where traffic enters, so that one without blocks counts too.
 #[derive(Debug, Clone, Default)]
@@ -57,8 +57,8 @@ fn blocks(view: &View) -> BTreeMap<NodeId, BTreeSet<Subnet>> {
     let mut blocks: BTreeMap<NodeId, BTreeSet<Subnet>> = BTreeMap::new();
     for network in view.networks() {
         for (number, owner) in &network.blocks {
-            if let (BlockOwner::Node(node), Some(block)) = (owner, network.block(*number)) {
-                blocks.entry(*node).or_default().insert(block);
+            if let (Some(node), Some(block)) = (owner.node(), network.block(*number)) {
+                blocks.entry(node).or_default().insert(block);
             }
         }
     }

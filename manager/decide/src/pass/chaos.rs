@@ -285,7 +285,7 @@ fn all_is_given(view: &View) {
         }
     }
     for network in view.networks() {
-        let is_there = |owner: &BlockOwner| matches!(owner, BlockOwner::Node(node) if view.node(*node).is_some());
+        let is_there = |owner: &BlockOwner| owner.node().is_some_and(|node| view.node(node).is_some());
         assert!(network.blocks.values().all(|owner| *owner == BlockOwner::Services || is_there(owner)), "{network:?}");
     }
 }

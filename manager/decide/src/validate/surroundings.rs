@@ -58,6 +58,9 @@ fn in_the_way(view: &View, network: &Network, address: Ipv4Addr, own: Option<Ser
         return Some(format!("{address} is asked for by service {} already", other.spec.name));
     }
     let block = network.block(number)?;
+    if network.blocks.get(&number).is_some_and(|owner| owner.is_lent()) {
+        return Some(format!("{address} is among the addresses of a host's plain containers, {block}: choose one outside"));
+    }
     let mut holders = view.addresses_within(block);
     if let Some(BlockOwner::Node(_)) = network.blocks.get(&number) {
         return holders.next().map(|_| {

@@ -64,6 +64,7 @@ pub(super) async fn remove(core: &Core, key: Key, request: pb::RemoveNetworkRequ
     // Tasks that have not ended yet may still have addresses of it: apply says so.
     let removed = core.propose(key, vec![Change::Remove { key: ObjectKey::Network(id), expect: None }]).await;
     removed.map_err(|error| match error.code.as_str() {
+        code::PRECONDITION if network.loans().next().is_some() => error.hint("stop them there, or use `docker network disconnect`"),
         code::PRECONDITION => error.hint("try again when the tasks that use it have ended; see `cluster service ps`"),
         _ => error,
     })?;
@@ -119,10 +120,7 @@ fn used(view: &View, block: Subnet) -> u64 {
 }
 
 fn hostname(view: &View, owner: BlockOwner) -> String {
-    match owner {
-        BlockOwner::Node(node) => view.node(node).map(|node| node.description.hostname.clone()).unwrap_or_default(),
-        BlockOwner::Services => String::new(),
-    }
+    owner.node().and_then(|node| view.node(node)).map(|node| node.description.hostname.clone()).unwrap_or_default()
 }
 
 /// Every problem at once, with the field that it is in.

@@ -119,7 +119,10 @@ fn any_endpoint() -> impl Strategy<Value = Endpoint> {
 
 fn any_network_step() -> impl Strategy<Value = NetworkStep> {
     let owner = prop_oneof![(0..3_u128).prop_map(|node| BlockOwner::Node(NodeId::from_bits(node))), Just(BlockOwner::Services)];
+    let loan = || ((0..3_u128).prop_map(NodeId::from_bits), 1..3_u64);
     prop_oneof![
+        1 => (0..5_u32, loan()).prop_map(|(number, (node, loan))| NetworkStep::Claim(number, BlockOwner::Lent { node, loan })),
+        1 => loan().prop_map(|(node, loan)| NetworkStep::TakeBack(node, loan)),
         2 => (0..5_u32, owner).prop_map(|(number, owner)| NetworkStep::Claim(number, owner)),
         1 => (0..5_u32).prop_map(NetworkStep::Release),
     ]

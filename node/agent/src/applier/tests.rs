@@ -48,6 +48,7 @@ impl Lab {
             name: format!("net-{version}"),
             subnet: "10.200.0.0/20".parse().unwrap(),
             internal: false,
+            lent: Vec::new(),
         };
         let put = vec![Arc::new(ViewItem::Network(network))];
         self.views.take(7, Version(version), &Delivery { put, ..Delivery::default() });

@@ -28,6 +28,7 @@ fn view() -> ViewItems {
             name: "outer".to_owned(),
             subnet: subnet([10, 1, 0, 0], 24),
             internal: false,
+            lent: Vec::new(),
         }),
     ];
     list.into_iter().map(|item| (item.key(), Arc::new(item))).collect()

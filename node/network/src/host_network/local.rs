@@ -22,6 +22,8 @@ impl HostNetwork {
         if let Err(error) = self.shared.saved_local.save(Version::default(), None, &items) {
             tracing::warn!(%error, "this host's own networks are not on disk");
         }
+        // They may have addresses of a block that the newest view has lent: the next daemon must know that.
+        self.shared.save(&mut state);
         state.local = items;
         self.shared.view.send_replace(state.view());
         self.settle(&mut state).await
@@ -89,6 +91,7 @@ mod tests {
             name: String::new(),
             subnet: subnet.parse().unwrap(),
             internal: false,
+            lent: Vec::new(),
         })
     }
 

@@ -35,7 +35,7 @@ impl Plain {
         }
     }
 
-    /// A network of the cluster that has a task on this host.
+    /// A network of the cluster that has a container on this host.
     #[must_use]
     pub fn cluster_network(&self, id: NetworkId) -> Option<NetworkView> {
         if let ViewItem::Network(network) = &**self.config.network.view().get(&ViewKey::Network(id))? {
@@ -68,7 +68,7 @@ impl Plain {
         let network = Network { subnet: Some(subnet), ..network };
         self.networks.save(&network.id(), &network, true).await?;
         self.book().networks.insert(network.key, network.clone());
-        self.tell_network(&network, "create", None);
+        self.tell_network(&network, "create");
         Ok(network)
     }
 
@@ -94,7 +94,7 @@ impl Plain {
             book.used.remove(&network.key);
             book.last.remove(&network.key);
         }
-        self.tell_network(network, "destroy", None);
+        self.tell_network(network, "destroy");
         self.tell_data_path().await
     }
 
@@ -114,10 +114,10 @@ impl Plain {
         if now.address(endpoint.network).is_some() {
             return Err(PlainError::Forbidden(format!("endpoint with name {} already exists in network {}", now.wish.name, endpoint.name)));
         }
-        let network = self.network(&endpoint.name)?;
         let others = now.wish.endpoints.iter().filter(|other| other.name != endpoint.name).cloned();
         self.rewire(&entry, others.chain([endpoint.clone()]).collect()).await?;
-        now.state.phase.has_process().then(|| self.tell_network(&network, "connect", Some(&now)));
+        let joined = entry.now().state.addresses.iter().map(|has| has.network).find(|network| now.address(*network).is_none());
+        joined.into_iter().for_each(|network| self.tell_endpoint(network, "connect", &now));
         Ok(())
     }
 
@@ -129,18 +129,16 @@ impl Plain {
         let entry = self.entry(container)?;
         let _turn = entry.turn().await?;
         let now = entry.now();
-        if !now.wish.endpoints.iter().any(|endpoint| endpoint.name == name) {
+        let Some(left) = now.wish.endpoints.iter().find(|endpoint| endpoint.name == name) else {
             return Err(PlainError::Forbidden(format!("container {} is not connected to network {name}", now.id)));
-        }
+        };
         self.rewire(&entry, now.wish.endpoints.iter().filter(|endpoint| endpoint.name != name).cloned().collect()).await?;
-        if let (true, Ok(network)) = (now.state.phase.has_process(), self.network(name)) {
-            self.tell_network(&network, "disconnect", Some(&now));
-        }
+        now.state.phase.has_process().then(|| self.tell_endpoint(left.network, "disconnect", &now));
         Ok(())
     }
 
     /// Gives it other networks; nothing when a step fails.
-    async fn rewire(&self, entry: &Entry, endpoints: Vec<Endpoint>) -> Result<(), PlainError> {
+    pub(super) async fn rewire(&self, entry: &Entry, endpoints: Vec<Endpoint>) -> Result<(), PlainError> {
         let old = entry.now();
         entry.change(|now| now.wish.endpoints = endpoints);
         let outcome = async {
@@ -162,7 +160,16 @@ impl Plain {
     /// Gives it an address in each of its networks, and its names there.
     pub(super) async fn take_addresses(&self, entry: &Entry) -> Result<Arc<Container>, PlainError> {
         let of_cluster = self.config.network.cluster_subnets().await;
-        let now = self.book().give_addresses(entry, &of_cluster)?;
+        let before = entry.now();
+        let foreign: Vec<&Endpoint> = before.wish.endpoints.iter().filter(|its| self.book().own_network(&before, its).is_none()).collect();
+        // The host's own networks wait for no manager.
+        let lending = if foreign.is_empty() { None } else { Some(self.lending.lock().await) };
+        for endpoint in foreign {
+            self.provide(&before, endpoint).await?;
+        }
+        let borrowed = self.borrowed();
+        let now = self.book().give_addresses(entry, &of_cluster, &borrowed)?;
+        drop(lending);
         self.tell_data_path().await?;
         Ok(now)
     }
@@ -186,44 +193,69 @@ impl Plain {
 
     /// Tells of each network in which a container has an address.
     pub(super) fn tell_endpoints(&self, container: &Container, action: &str) {
-        let networks: Vec<_> = container.state.addresses.iter().filter_map(|has| self.book().networks.get(&has.network).cloned()).collect();
-        networks.iter().for_each(|network| self.tell_network(network, action, Some(container)));
+        container.state.addresses.iter().for_each(|has| self.tell_endpoint(has.network, action, container));
     }
 
-    fn tell_network(&self, network: &Network, action: &str, container: Option<&Container>) {
-        let facts = [("name", network.name.as_str()), ("type", BRIDGE)]
-            .into_iter()
-            .chain(container.map(|container| ("container", container.id.as_str())));
-        let attributes: BTreeMap<String, String> = facts.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-        self.journal.tell("network", action, &network.id(), attributes);
+    fn tell_endpoint(&self, network: NetworkId, action: &str, container: &Container) {
+        let own = self.book().networks.get(&network).map(|own| (own.id(), BRIDGE));
+        let (id, kind) = own.unwrap_or_else(|| (network.to_string(), "overlay"));
+        let name = container.wish.endpoints.iter().find(|its| its.network == network).map(|its| its.name.clone());
+        let name = name.or_else(|| Some(self.cluster_network(network)?.name)).unwrap_or_default();
+        self.journal.tell("network", action, &id, attributes(&[("name", &name), ("type", kind), ("container", &container.id)]));
+    }
+
+    fn tell_network(&self, network: &Network, action: &str) {
+        self.journal.tell("network", action, &network.id(), attributes(&[("name", &network.name), ("type", BRIDGE)]));
     }
 }
 
+fn attributes(facts: &[(&str, &str)]) -> BTreeMap<String, String> {
+    facts.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+}
+
 impl Book {
+    /// The network of this host that an endpoint means. A container that is in one of the cluster stays there when one is made here with that name.
+    fn own_network(&self, container: &Container, endpoint: &Endpoint) -> Option<&Network> {
+        if container.address(endpoint.network).is_some() {
+            return self.networks.get(&endpoint.network);
+        }
+        self.networks.values().find(|network| network.name == endpoint.name)
+    }
+
     /// Addresses that it has stay. A network with a way out comes first.
-    fn give_addresses(&mut self, entry: &Entry, of_cluster: &[Subnet]) -> Result<Arc<Container>, PlainError> {
-        let (now, mut given) = (entry.now(), Vec::new());
-        let taken: BTreeSet<Ipv4Addr> = self.all().flat_map(|other| other.state.addresses.clone()).map(|has| has.address).collect();
-        let mut endpoints = now.wish.endpoints.clone();
-        for endpoint in &mut endpoints {
-            let network = self.networks.values().find(|network| network.name == endpoint.name);
-            let network = network.ok_or_else(|| PlainError::Missing(format!("network {} not found", endpoint.name)))?;
-            if network.subnet.is_some_and(|subnet| of_cluster.iter().any(|other| other.overlaps(subnet))) {
-                return Err(PlainError::Conflict(format!(
-                    "network {} has addresses that are the cluster's now: make another one",
-                    network.name
-                )));
+    fn give_addresses(&mut self, entry: &Entry, of_cluster: &[Subnet], borrowed: &[NetworkView]) -> Result<Arc<Container>, PlainError> {
+        let (now, mut given, mut endpoints) = (entry.now(), Vec::new(), Vec::<Endpoint>::new());
+        for endpoint in &now.wish.endpoints {
+            let (network, name, is_internal, address) = match self.own_network(&now, endpoint) {
+                Some(own) => (own.key, &own.name, own.is_internal, self.own_address(own, &now, endpoint, of_cluster)?),
+                None => {
+                    let missing = || PlainError::Missing(format!("network {} not found", endpoint.name));
+                    let (network, address) = self.borrowed_address(borrowed, &now, endpoint).ok_or_else(missing)?;
+                    (network.id, &network.name, network.internal, address)
+                }
+            };
+            // One of the cluster may have been named twice, by its name and by its id.
+            if endpoints.iter().all(|other| other.network != network) {
+                endpoints.push(Endpoint { network, name: name.clone(), ..endpoint.clone() });
+                given.push((is_internal, TaskAddress { network, address }));
             }
-            endpoint.network = network.key;
-            let address =
-                now.address(network.key).map_or_else(|| choose(network, endpoint, &taken, self.last.get(&network.key).copied()), Ok)?;
-            given.push((network.is_internal, TaskAddress { network: network.key, address }));
         }
         given.sort_by_key(|(is_internal, _)| *is_internal);
         let addresses: Vec<TaskAddress> = given.into_iter().map(|(_, has)| has).collect();
         self.used.extend(addresses.iter().map(|has| has.network));
         self.last.extend(addresses.iter().map(|has| (has.network, has.address)));
         Ok(entry.change(|now| (now.wish.endpoints, now.state.addresses) = (endpoints, addresses)))
+    }
+
+    fn own_address(&self, network: &Network, now: &Container, endpoint: &Endpoint, of_cluster: &[Subnet]) -> Result<Ipv4Addr, PlainError> {
+        if network.subnet.is_some_and(|subnet| of_cluster.iter().any(|other| other.overlaps(subnet))) {
+            return Err(PlainError::Conflict(format!(
+                "network {} has addresses that are the cluster's now: make another one",
+                network.name
+            )));
+        }
+        let taken: BTreeSet<Ipv4Addr> = self.all().flat_map(|other| other.state.addresses.clone()).map(|has| has.address).collect();
+        now.address(network.key).map_or_else(|| choose(network, endpoint, &taken, self.last.get(&network.key).copied()), Ok)
     }
 }
 

@@ -18,7 +18,9 @@ impl Plain {
     pub async fn open(config: PlainConfig) -> Result<Arc<Self>, PlainError> {
         let shelf = |name: &str| Shelf::open(config.dir.join(name));
         let (containers, networks, volumes) = (shelf("containers")?, shelf("networks")?, shelf("volumes")?);
+        let endings = shelf("endings")?;
         let book = Mutex::new(Book {
+            ending: endings.load()?.into_iter().collect(),
             networks: networks.load::<Network>()?.into_iter().map(|network| (network.key, network)).collect(),
             volumes: volumes.load::<Volume>()?.into_iter().map(|volume| (volume.name.clone(), volume)).collect(),
             ..Book::default()
@@ -28,7 +30,10 @@ impl Plain {
             containers,
             networks,
             volumes,
+            endings,
             book,
+            lender: Default::default(),
+            lending: Default::default(),
             journal: Default::default(),
             networking: Default::default(),
             storing: Default::default(),

@@ -42,10 +42,8 @@ impl From<&Network> for pb::Network {
         let block = |(number, owner): (&u32, &BlockOwner)| pb::Block {
             number: *number,
             subnet: network.block(*number).map(|block| block.to_string()).unwrap_or_default(),
-            node: match owner {
-                BlockOwner::Node(node) => node.to_string(),
-                BlockOwner::Services => String::new(),
-            },
+            node: owner.node().map(|node| node.to_string()).unwrap_or_default(),
+            loan: if let BlockOwner::Lent { loan, .. } = owner { *loan } else { 0 },
             ..pb::Block::default()
         };
         Self {
@@ -64,7 +62,8 @@ impl TryFrom<pb::Network> for Network {
 
     fn try_from(network: pb::Network) -> Result<Self, FieldError> {
         let blocks = network.blocks.iter().enumerate().map(|(place, block)| {
-            let node = || parsed(&format!("blocks[{place}].node"), &block.node).map(BlockOwner::Node);
+            let owner = |node| if block.loan == 0 { BlockOwner::Node(node) } else { BlockOwner::Lent { node, loan: block.loan } };
+            let node = || parsed(&format!("blocks[{place}].node"), &block.node).map(owner);
             Ok((block.number, if block.node.is_empty() { BlockOwner::Services } else { node()? }))
         });
         Ok(Self {

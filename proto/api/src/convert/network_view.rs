@@ -96,7 +96,14 @@ impl TryFrom<pb::PeerView> for PeerView {
 
 impl From<&NetworkView> for pb::NetworkView {
     fn from(network: &NetworkView) -> Self {
-        Self { id: network.id.to_string(), name: network.name.clone(), subnet: network.subnet.to_string(), internal: network.internal }
+        let lent = network.lent.iter().map(|(loan, block)| pb::LentBlock { loan: *loan, subnet: block.to_string() }).collect();
+        Self {
+            id: network.id.to_string(),
+            name: network.name.clone(),
+            subnet: network.subnet.to_string(),
+            internal: network.internal,
+            lent,
+        }
     }
 }
 
@@ -104,7 +111,9 @@ impl TryFrom<pb::NetworkView> for NetworkView {
     type Error = FieldError;
 
     fn try_from(network: pb::NetworkView) -> Result<Self, FieldError> {
+        let lent = network.lent.iter().map(|lent| Ok((lent.loan, block("network.lent", &lent.subnet)?)));
         Ok(Self {
+            lent: lent.collect::<Result<_, FieldError>>()?,
             id: parsed("network.id", &network.id)?,
             name: network.name,
             subnet: block("network.subnet", &network.subnet)?,

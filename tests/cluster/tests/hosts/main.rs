@@ -12,6 +12,7 @@ mod context;
 mod cut;
 mod demo;
 mod docker_access;
+mod docker_attach;
 mod docker_image;
 mod docker_swarm;
 mod drain_leader;

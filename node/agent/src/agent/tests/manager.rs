@@ -106,6 +106,14 @@ impl Dispatcher for Service {
     async fn leave(&self, _: Request<pb::LeaveClusterRequest>) -> Result<Response<pb::LeaveClusterResponse>, Status> {
         Ok(Response::new(pb::LeaveClusterResponse {}))
     }
+
+    async fn borrow(&self, _: Request<pb::BorrowRequest>) -> Result<Response<pb::BorrowResponse>, Status> {
+        Err(Status::unimplemented("no agent borrows"))
+    }
+
+    async fn give_back(&self, _: Request<pb::GiveBackRequest>) -> Result<Response<pb::GiveBackResponse>, Status> {
+        Err(Status::unimplemented("no agent borrows"))
+    }
 }
 
 impl FakeManager {

@@ -42,6 +42,7 @@ fn view(networks: &[u128], services: Vec<ViewItem>) -> Arc<ViewItems> {
             name: format!("n{number}"),
             subnet,
             internal: false,
+            lent: Vec::new(),
         }));
     }
     list.extend(services);

@@ -39,7 +39,13 @@ fn view() -> ViewItems {
         })
     };
     let network = |number: u128, subnet: &str, internal| {
-        ViewItem::Network(NetworkView { id: NetworkId::from_bits(number), name: String::new(), subnet: subnet.parse().unwrap(), internal })
+        ViewItem::Network(NetworkView {
+            id: NetworkId::from_bits(number),
+            name: String::new(),
+            subnet: subnet.parse().unwrap(),
+            internal,
+            lent: Vec::new(),
+        })
     };
     let list = [
         ViewItem::Own(OwnView { node: NodeId::from_bits(1), number: 1, pool: NetworkPool::standard() }),

@@ -68,9 +68,10 @@ prop_compose! {
     fn network()(
         (meta, id, subnet) in (meta(), id(), subnet()),
         (name, labels, asked, attachable, internal) in (text(), labels(), option::of(subnet()), any::<bool>(), any::<bool>()),
-        blocks in btree_map(any::<u32>(), option::of(id()), 0..4),
+        blocks in btree_map(any::<u32>(), option::of((id(), 0..3_u64)), 0..4),
     ) -> Network {
-        let owner = |node: Option<_>| node.map_or(BlockOwner::Services, BlockOwner::Node);
+        let of_node = |(node, loan)| if loan == 0 { BlockOwner::Node(node) } else { BlockOwner::Lent { node, loan } };
+        let owner = |node: Option<_>| node.map_or(BlockOwner::Services, of_node);
         Network {
             meta, id, subnet,
             spec: NetworkSpec { name, labels, subnet: asked, attachable, internal },
@@ -104,8 +105,8 @@ fn view_item() -> impl Strategy<Value = ViewItem> {
     let own = (id(), any::<u16>(), pool()).prop_map(|(node, number, pool)| ViewItem::Own(OwnView { node, number, pool }));
     let peer = (id(), any::<u16>(), ipv4(), vec(block(), 0..3))
         .prop_map(|(node, number, underlay, blocks)| ViewItem::Peer(PeerView { node, number, underlay, blocks }));
-    let network = (id(), text(), block(), any::<bool>())
-        .prop_map(|(id, name, subnet, internal)| ViewItem::Network(NetworkView { id, name, subnet, internal }));
+    let network = (id(), text(), block(), any::<bool>(), vec((any::<u64>(), block()), 0..3))
+        .prop_map(|(id, name, subnet, internal, lent)| ViewItem::Network(NetworkView { id, name, subnet, internal, lent }));
     prop_oneof![own, peer, network, service_view().prop_map(ViewItem::Service)]
 }
 

@@ -1,0 +1,105 @@
+//! Tests of lending, with the passes and the views around it.
+
+use std::sync::Arc;
+
+use cluster_types::{
+    Entry, EntryMode, Format, NetworkId, NetworkSpec, NodeState, Object, ObjectKey, RequestId, ServiceSpec, ViewItem, ViewKey,
+};
+
+use super::*;
+use crate::network_view::{Fabric, concerns, wanted};
+use crate::testbed::{Testbed, attachment, default_network, network_id, node_id, service_id, spec};
+
+const NET: u128 = 7;
+
+/// Nodes, and the attachable network `open`.
+fn bed(nodes: u128, subnet: &str) -> Testbed {
+    let mut bed = Testbed::new(nodes);
+    let spec = NetworkSpec { name: "open".to_owned(), attachable: true, ..NetworkSpec::default() };
+    let network = Network { id: net(), spec, subnet: subnet.parse().unwrap(), ..default_network() };
+    bed.apply(vec![Change::Create(Object::Network(Arc::new(network)))]);
+    bed.settle();
+    bed
+}
+
+fn net() -> NetworkId {
+    network_id(NET)
+}
+
+fn web(replicas: u64) -> ServiceSpec {
+    let mut web = spec("web", replicas);
+    web.task.networks = vec![attachment(net())];
+    web
+}
+
+fn borrow(bed: &mut Testbed, node: u128, loan: u64) -> Result<(), Refusal> {
+    lend(&bed.view(), node_id(node), "open", loan).map(|changes| bed.apply(changes))
+}
+
+fn loans(bed: &Testbed) -> Vec<u64> {
+    bed.view().network(net()).unwrap().loans().map(|(.., loan)| loan).collect()
+}
+
+/// Why apply refuses a change.
+fn refusal(bed: &mut Testbed, change: Change) -> String {
+    let index = bed.state.index().0 + 1;
+    let entry = Entry { request: RequestId::from_bits(index.into()), at: bed.now, mode: EntryMode::Each, changes: vec![change] };
+    bed.state.apply(index, &entry).outcomes.remove(0).unwrap_err().to_string()
+}
+
+#[test]
+fn a_node_borrows_a_few_blocks_of_an_attachable_network_and_each_once() {
+    let mut bed = bed(2, "10.1.0.0/24");
+    assert!(matches!(lend(&bed.view(), node_id(1), "default", 1), Err(Refusal::Closed(_))));
+    assert!(matches!(lend(&bed.view(), node_id(1), "", 1), Err(Refusal::Unknown(_))));
+    let by_id = lend(&bed.view(), node_id(1), &net().to_string(), 1).unwrap();
+    assert_eq!(by_id.iter().map(Change::format).max(), Some(Format::LOANS));
+    [1, 1, 2, 3, 4, 4].into_iter().for_each(|loan| borrow(&mut bed, 1, loan).unwrap());
+    assert_eq!((loans(&bed), bed.view().format()), (vec![1, 2, 3, 4], Format::LOANS));
+    assert!(borrow(&mut bed, 1, 5).unwrap_err().to_string().contains("at most 64"));
+    let fifth = NetworkStep::Claim(9, BlockOwner::Lent { node: node_id(1), loan: 5 });
+    assert!(refusal(&mut bed, Change::Network(net(), fifth)).contains("no more than 4"), "two requests at once get no more");
+    assert_eq!(take_back(&bed.view(), node_id(2), &[1, 2]), [], "they are another's");
+    let late = take_back(&bed.view(), node_id(1), &[1]);
+    bed.apply(late.clone());
+    borrow(&mut bed, 1, 6).unwrap();
+    bed.apply(late);
+    assert_eq!(loans(&bed), [6, 2, 3, 4], "the same block is another loan");
+}
+
+#[test]
+fn a_lent_block_is_nobody_elses_until_its_node_is_gone() {
+    let mut bed = bed(2, "10.1.0.0/29");
+    borrow(&mut bed, 2, 1).unwrap();
+    let web = bed.create(1, web(8));
+    bed.settle();
+    assert_eq!((bed.running(web).values().sum::<usize>(), bed.state.check()), (4, Vec::new()), "of four blocks one has the VIP");
+    assert!(refusal(&mut bed, Change::Network(net(), NetworkStep::Release(0))).contains("is lent"));
+    bed.remove(ObjectKey::Service(web));
+    bed.settle();
+    assert!(refusal(&mut bed, Change::Remove { key: ObjectKey::Network(net()), expect: None }).contains("on node node-2"));
+    bed.set_node(2, NodeState::Down);
+    bed.remove(ObjectKey::Node(node_id(2)));
+    bed.settle();
+    bed.remove(ObjectKey::Network(net()));
+}
+
+#[test]
+fn a_borrower_sees_the_network_and_its_services_and_is_routed_to() {
+    let mut bed = bed(2, "10.1.0.0/24");
+    let (mut fabric, from) = (Fabric::of(&bed.view()), bed.events.len());
+    borrow(&mut bed, 2, 9).unwrap();
+    let told = |bed: &Testbed, from: usize| bed.events[from..].iter().any(|event| concerns(event, &bed.view()).includes(node_id(2)));
+    assert!(told(&bed, from));
+    let before = bed.events.len();
+    bed.create(1, web(0));
+    assert!(told(&bed, before), "it hears of a new service");
+    bed.settle();
+    let view = bed.view();
+    fabric.follow(&view, &bed.events[from..]);
+    let (own, other, block) = (fabric.wanted(&view, node_id(2)), wanted(&view, node_id(1)), "10.1.0.0/28".parse().unwrap());
+    assert_eq!(own, wanted(&view, node_id(2)));
+    assert!(matches!(&*own[&ViewKey::Network(net())], ViewItem::Network(network) if network.lent == [(9, block)]));
+    assert!(own.contains_key(&ViewKey::Service(service_id(1))) && !other.contains_key(&ViewKey::Network(net())));
+    assert!(matches!(&*other[&ViewKey::Peer(node_id(2))], ViewItem::Peer(peer) if peer.blocks == [block]));
+}

@@ -1,0 +1,79 @@
+//! Plain containers of a worker take part in a network of the cluster.
+
+use cluster_lab::{Answer, Lab};
+
+fn ask(lab: &Lab, host: &str, words: &str) -> Answer {
+    lab.shell(host, &format!("DOCKER_HOST=unix:///run/cluster/docker.sock timeout 300 docker {words}"))
+}
+
+fn docker(lab: &Lab, host: &str, words: &str) -> String {
+    let answer = ask(lab, host, words);
+    assert_eq!(answer.code, 0, "docker {words}: {answer:?}");
+    answer.out.trim().to_owned()
+}
+
+fn refusal(lab: &Lab, host: &str, words: &str) -> String {
+    let answer = ask(lab, host, words);
+    assert_ne!(answer.code, 0, "docker {words}: {answer:?}");
+    answer.err
+}
+
+/// Of a container of the worker in the network `open`.
+fn address(lab: &Lab, container: &str) -> String {
+    docker(lab, "w1", &format!("inspect -f '{{{{.NetworkSettings.Networks.open.IPAddress}}}}' {container}"))
+}
+
+/// Waits until a container of the worker is answered there, and seen under its own address.
+fn reaches(lab: &Lab, container: &str, to: &str) {
+    let (fetch, seen) = (format!("exec {container} wget -qO- -T 2 http://{to}/cgi-bin/index.cgi"), format!("client {}", address(lab, container)));
+    lab.until(&format!("{container} reaches {to}"), || ask(lab, "w1", &fetch).out.lines().any(|line| line == seen).then_some(()));
+}
+
+#[test]
+fn a_plain_container_finds_services_by_name_and_holds_its_network() {
+    let mut lab = Lab::cluster(&["m1"], &["w1"]);
+    let id = docker(&lab, "m1", "network create -d overlay --attachable open");
+    docker(&lab, "m1", "network create -d overlay closed");
+    lab.must("m1", &["service", "create", "--name", "web", "--network", "open", "--constraint", "node.role==manager", "web"]);
+    let closed = refusal(&lab, "w1", "run --rm --network closed web true");
+    assert!(closed.contains("not manually attachable") && closed.contains("--attachable"), "{closed}");
+    assert!(refusal(&lab, "w1", "run --rm --network nowhere web true").contains("network nowhere not found"));
+
+    docker(&lab, "w1", "run -d --name one --network open web");
+    assert_eq!(docker(&lab, "w1", "inspect -f '{{.NetworkSettings.Networks.open.NetworkID}}' one"), id);
+    assert_eq!(docker(&lab, "w1", "network inspect -f '{{.Id}} {{range .Containers}}{{.Name}}{{end}}' open"), format!("{id} one"));
+    let vip = docker(&lab, "m1", "service inspect -f '{{(index .Endpoint.VirtualIPs 0).Addr}}' web");
+    reaches(&lab, "one", "web");
+    reaches(&lab, "one", vip.split('/').next().unwrap());
+    let (first, page) = (address(&lab, "one"), format!("http://{}/cgi-bin/index.cgi", address(&lab, "one")));
+    lab.until("the service reaches it", || (lab.ask("m1", &["exec", "web", "wget", "-qO-", "-T", "2", &page]).code == 0).then_some(()));
+
+    // Neither its daemon nor a manager is needed for what the host has borrowed.
+    lab.kill_daemon("m1", "KILL");
+    lab.kill_daemon("w1", "KILL");
+    lab.start("w1");
+    assert_eq!(address(&lab, "one"), first);
+    docker(&lab, "w1", "restart one");
+    reaches(&lab, "one", "web");
+    lab.start("m1");
+
+    docker(&lab, "w1", "run -d --name two web");
+    docker(&lab, "w1", &format!("network connect {id} two"));
+    reaches(&lab, "two", "one");
+    lab.until("the service goes", || (lab.ask("m1", &["service", "rm", "web"]).code == 0).then_some(()));
+    let held = refusal(&lab, "m1", "network rm open");
+    assert!(held.contains("active endpoints") && held.contains("w1"), "{held}");
+    docker(&lab, "w1", "network disconnect open two");
+    docker(&lab, "w1", "rm -f one");
+    lab.until("the network goes", || (ask(&lab, "m1", "network rm open").code == 0).then_some(()));
+
+    // A host that leaves keeps its containers, but none of the cluster's addresses.
+    docker(&lab, "m1", "network create -d overlay --attachable open");
+    docker(&lab, "w1", "network connect open two");
+    docker(&lab, "w1", "swarm leave");
+    let networks = "inspect -f '{{range $name, $_ := .NetworkSettings.Networks}}{{$name}}{{end}}' two";
+    lab.until("it is disconnected", || (docker(&lab, "w1", networks) == "bridge").then_some(()));
+    let own = docker(&lab, "w1", "inspect -f '{{.NetworkSettings.Networks.bridge.IPAddress}}' two");
+    docker(&lab, "w1", &format!("run --rm web wget -qO- http://{own}/cgi-bin/index.cgi"));
+    docker(&lab, "m1", "network rm open");
+}
