@@ -72,10 +72,15 @@ impl EmbeddedRuntime {
         let freezer = self.shared.layout.freezer(&container.record.cgroup);
         let freezer = freezer.ok_or_else(|| RuntimeError::Failed("this host cannot pause containers".to_owned()))?;
         let frozen = Frozen { written, freezer: Some(freezer.clone()), _no_check: Some(no_check) };
-        freezer.hold(true).map_err(failed("pause the container"))?;
+        let mut is_still = freezer.hold(true).map(|()| false);
         for _ in 0..TRIES {
-            if freezer.is_still().map_err(failed("pause the container"))? {
-                return Ok(frozen);
+            is_still = is_still.and_then(|_| freezer.is_still());
+            match &is_still {
+                Ok(true) => return Ok(frozen),
+                Ok(false) => {}
+                // Its group has just gone with its last process.
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound && container.is_standalone() => return Ok(frozen),
+                Err(error) => return Err(failed("pause the container")(error)),
             }
             tokio::time::sleep(PAUSE).await;
         }

@@ -25,7 +25,8 @@ fn address(lab: &Lab, container: &str) -> String {
 
 /// Waits until a container of the worker is answered there, and seen under its own address.
 fn reaches(lab: &Lab, container: &str, to: &str) {
-    let (fetch, seen) = (format!("exec {container} wget -qO- -T 2 http://{to}/cgi-bin/index.cgi"), format!("client {}", address(lab, container)));
+    let (fetch, seen) =
+        (format!("exec {container} wget -qO- -T 2 http://{to}/cgi-bin/index.cgi"), format!("client {}", address(lab, container)));
     lab.until(&format!("{container} reaches {to}"), || ask(lab, "w1", &fetch).out.lines().any(|line| line == seen).then_some(()));
 }
 

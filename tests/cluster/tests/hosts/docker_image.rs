@@ -21,8 +21,8 @@ fn refusal(lab: &Lab, host: &str, script: &str) -> String {
 
 fn write(lab: &Lab, name: &str, text: &str) {
     let path = lab.folder().join(name);
-    std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-    std::fs::write(path, text).unwrap();
+    let written = path.parent().map_or(Ok(()), std::fs::create_dir_all).and_then(|()| std::fs::write(&path, text));
+    assert!(written.is_ok(), "{name}: {written:?}");
 }
 
 #[test]
