@@ -102,6 +102,9 @@ async fn serve(engine: &Engine, solve: &Solve, mut asked: mpsc::Receiver<Asked>,
 
 async fn make_image(engine: &Engine, solve: &Solve, make: &Make, progress: &Progress) -> Result<pb::Image, Fault> {
     let order = Order::read(solve, make)?;
+    if order.names_caches {
+        progress.step("--cache-from has no effect: each host keeps the steps that it has built", async { Ok(()) }).await?;
+    }
     let session = engine.images.sessions.find(&solve.session).await?;
     let source = Source::open(engine, &order, &session, progress).await?;
     let (dockerfile, ignored) = progress.step(&format!("load build definition from {}", order.file), source.recipe()).await?;

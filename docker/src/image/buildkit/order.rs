@@ -13,16 +13,15 @@ const WITHOUT: &str = "build without it";
 const NO_CACHE: &str = "build without it: each host keeps the steps that it has built";
 
 /// What options begin with that change nothing of the image.
-const IDLE: [&str; 5] = ["dockerfilekey", "frontend.caps", "vcs:", "sharedkey:", "cpu"];
+const IDLE: [&str; 6] = ["cache-", "dockerfilekey", "frontend.caps", "vcs:", "sharedkey:", "cpu"];
 
 /// What options begin with that are refused: what they are to people, and what to do instead.
-const REFUSED: [(&str, &str, &str); 9] = [
+const REFUSED: [(&str, &str, &str); 8] = [
     (
         "context:",
         "additional build contexts",
         "build that image first and name it in FROM or COPY --from, or move the files into the context",
     ),
-    ("cache-", "--cache-from", NO_CACHE),
     ("attest:", "attestations", "build with --provenance=false --sbom=false"),
     ("requestid", "--check and --call", "build the image instead"),
     ("add-hosts", "--add-host", "give the address as a --build-arg"),
@@ -46,6 +45,8 @@ pub(super) struct Order {
     pub(super) upload: Option<String>,
     /// The sessions that have folders, where that is not the build's own.
     pub(super) sessions: BTreeMap<String, String>,
+    /// Whether it names caches to read. BuildKit too builds without those that it cannot have.
+    pub(super) names_caches: bool,
 }
 
 impl Order {
@@ -53,6 +54,8 @@ impl Order {
         check(solve, make)?;
         let mut order = Self { file: "Dockerfile".to_owned(), ..Self::default() };
         make.options.iter().try_for_each(|(key, value)| order.take(key, value.clone()))?;
+        let imports = solve.cache.as_ref().is_some_and(|cache| !cache.imports.is_empty());
+        order.names_caches = imports || !make.imports.is_empty() || make.options.keys().any(|key| key.starts_with("cache-"));
         let number = |key: &str| make.options.get(key).and_then(|text| text.parse().ok());
         order.built.nano_cpus = nano_cpus(number("cpuquota"), number("cpuperiod"));
         let old = Exporter { kind: solve.old_exporter.clone(), attributes: solve.old_attributes.clone() };
@@ -97,7 +100,6 @@ fn check(solve: &Solve, make: &Make) -> Result<(), Fault> {
             "build from a Dockerfile, without BUILDKIT_SYNTAX",
         ),
         (!make.inputs.is_empty(), "one build as the context of another", "build that image first, and name it in FROM or COPY --from"),
-        (!cache.imports.is_empty() || !make.imports.is_empty(), "--cache-from", NO_CACHE),
         (!cache.exports.is_empty(), "--cache-to and BUILDKIT_INLINE_CACHE", NO_CACHE),
         (solve.policy.is_some(), "source policies", "build without them"),
     ];

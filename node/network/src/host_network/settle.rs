@@ -1,5 +1,7 @@
 //! Brings the kernel where the view wants it: ports, links and routes, then the rules as one, then what is not needed any more.
 
+use cluster_types::ViewKey;
+
 use super::*;
 use crate::fabric::{self, Operation, desired, difference};
 use crate::rules::{Basis, Forward};
@@ -108,6 +110,7 @@ impl HostNetwork {
             forwards: attachments().flat_map(forwards).collect(),
             closed: state.ingress.closed().clone(),
             is_router: state.forwarding.is_router(),
+            local: state.local.keys().filter_map(|key| if let ViewKey::Network(id) = key { Some(*id) } else { None }).collect(),
         }
     }
 

@@ -84,6 +84,14 @@ pub(super) fn chains(places: &Places, own: &OwnView, address: Ipv4Addr) -> Strin
     )
 }
 
+/// No other host opens a connection into a network that this one has for itself: one that was taken over could route to it through the overlay.
+pub(super) fn apart(places: &Places) -> String {
+    let device = &places.device;
+    format!(
+        "  chain apart {{\n    type filter hook forward priority filter - 10;\n    iifname \"{device}\" ct direction original goto local\n  }}\n"
+    )
+}
+
 /// What a host passes on that is neither from nor to a container: everything if it is a router anyway. Else nothing for its neighbours, but
 /// it does for machines that other programs of the host have behind bridges, and what these programs lead there from a port of the host.
 pub(super) fn passing(is_router: bool) -> Vec<String> {

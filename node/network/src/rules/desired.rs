@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use cluster_types::{EndpointAffinity, EndpointMode, EndpointView, OwnView, Protocol, ServiceView, Subnet, ViewItem, ViewItems, ViewKey};
+use cluster_types::{
+    EndpointAffinity, EndpointMode, EndpointView, NetworkId, OwnView, Protocol, ServiceView, Subnet, ViewItem, ViewItems, ViewKey,
+};
 
 use super::{Ruleset, Set, SetKind, base};
 use crate::places::{PUBLISHED_MARK, Places, node_mac};
@@ -23,6 +25,8 @@ pub struct Wanted<'a> {
     pub closed: &'a BTreeSet<(u16, Protocol)>,
     /// Whether the host passes on what is neither from nor to a container.
     pub is_router: bool,
+    /// Those networks of the view that this host has for itself.
+    pub local: &'a BTreeSet<NetworkId>,
 }
 
 /// One host-mode port.
@@ -80,12 +84,18 @@ pub fn desired(wanted: &Wanted<'_>) -> Ruleset {
                 let name = format!("net_{}", network.id);
                 rules.chains.insert(name.clone(), vec![format!("ip daddr {} accept", network.subnet), "drop".to_owned()]);
                 rules.put("networks", &network.subnet, Some(format!("goto {name}")));
+                if wanted.local.contains(&network.id) {
+                    rules.chains.entry("local".to_owned()).or_default().push(format!("ip daddr {} drop", network.subnet));
+                }
                 if network.internal {
                     rules.put("internal", &network.subnet, None);
                 }
             }
             ViewItem::Service(service) => add_service(&mut rules, wanted, service),
         }
+    }
+    if rules.chains.contains_key("local") {
+        rules.base.push_str(&base::apart(&places));
     }
     rules
 }

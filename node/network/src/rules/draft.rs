@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use cluster_types::{Protocol, ServiceView, ViewItem, ViewItems};
+use cluster_types::{NetworkId, Protocol, ServiceView, ViewItem, ViewItems};
 
 use super::desired::{add_hairpin, part};
 use super::{Forward, Ruleset, Wanted, change, desired};
@@ -25,6 +25,8 @@ pub struct Basis {
     pub closed: BTreeSet<(u16, Protocol)>,
     /// Whether the host passes on what is neither from nor to a container.
     pub is_router: bool,
+    /// Those networks of the view that this host has for itself.
+    pub local: BTreeSet<NetworkId>,
 }
 
 /// A table that was, or is about to be, written.
@@ -46,8 +48,8 @@ impl Basis {
     /// What the whole table is made of.
     #[must_use]
     pub fn wanted(&self) -> Wanted<'_> {
-        let Self { tag, view, attached, forwards, closed, is_router } = self;
-        Wanted { tag, view, attached, forwards, closed, is_router: *is_router }
+        let Self { tag, view, attached, forwards, closed, is_router, local } = self;
+        Wanted { tag, view, attached, forwards, closed, is_router: *is_router, local }
     }
 
     fn claims_of_forwards(&self) -> impl Iterator<Item = Claim> + '_ {

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Seek, SeekFrom};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use futures::{StreamExt, stream};
@@ -148,17 +149,27 @@ fn tail_start(dir: &Path, count: u64) -> io::Result<Option<(u64, std::fs::File)>
     let mut wanted = count;
     for number in files::numbers(dir)?.into_iter().rev() {
         let mut file = std::fs::File::open(files::path(dir, number))?;
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes)?;
-        match start_of_last(&bytes, &mut wanted) {
-            Some(position) => {
-                file.seek(SeekFrom::Start(position as u64))?;
-                return Ok(Some((number, file)));
-            }
-            None => continue,
+        if let Some(position) = start_in(&file, &mut wanted)? {
+            file.seek(SeekFrom::Start(position))?;
+            return Ok(Some((number, file)));
         }
     }
     Ok(None)
+}
+
+/// As [`start_of_last`] for a file, which may have gigabytes: it is read from its end, a chunk at a time.
+fn start_in(file: &std::fs::File, wanted: &mut u64) -> io::Result<Option<u64>> {
+    let (mut end, mut chunk) = (file.metadata()?.len(), vec![0; CHUNK]);
+    loop {
+        let begin = end.saturating_sub(CHUNK as u64);
+        let count = file.read_at(&mut chunk[..usize::try_from(end - begin).unwrap_or(CHUNK)], begin)?;
+        // The record that is cut belongs to the next chunk. None is as long as a chunk, unless it is garbage.
+        let cut = chunk[..count.saturating_sub(1)].iter().position(|byte| *byte == b'\n').filter(|_| begin > 0).map_or(0, |at| at + 1);
+        match start_of_last(&chunk[cut..count], wanted) {
+            None if begin > 0 => end = begin + cut as u64,
+            found => return Ok(found.map(|position| begin + (cut + position) as u64)),
+        }
+    }
 }
 
 /// Where the last `wanted` records of `bytes` start; counts down what was found when they are fewer.

@@ -1,4 +1,4 @@
-//! Plain containers through the unmodified `docker` command: beside Debian's docker.io, and through what only we have to live through.
+//! The unmodified `docker` command beside Debian's docker.io, and what plain containers have to live through.
 
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
@@ -23,7 +23,7 @@ fn must(lab: &Lab, line: &str) -> String {
 /// All that a line gave, without its ids.
 fn plainly(Answer { code, out, err }: Answer) -> String {
     let said = format!("{out}{err}exit {code}");
-    let ids: Vec<&str> = said.split(|letter: char| !letter.is_ascii_hexdigit()).filter(|word| word.len() == 64).collect();
+    let ids: Vec<&str> = said.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| [25, 64].contains(&word.len())).collect();
     ids.iter().fold(said.clone(), |said, id| said.replace(id, "ID"))
 }
 
@@ -35,14 +35,13 @@ fn alone(hosts: &[&str]) -> Lab {
     lab
 }
 
-#[test]
-fn each_line_gives_what_it_gives_with_docker() {
+/// Gives each line of a script to both, and fails with all that differ.
+fn compare(script: &str) -> Lab {
     let lab = alone(&["m1", "d1"]);
     lab.shell("d1", "dockerd --data-root /var/lib/cluster/docker --exec-root /run/docker >/run/dockerd.log 2>&1 </dev/null &");
     lab.until("docker has the image", || (lab.shell("d1", &format!("docker load -i {}", lab.image().display())).code == 0).then_some(()));
-    let lines = include_str!("docker/containers.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     let mut differences = Vec::new();
-    for line in lines {
+    for line in script.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let (line, meant) = line.split_once(" => ").map_or((line, None), |(line, meant)| (line, Some(meant.to_owned())));
         let (ours, theirs) = (plainly(docker(&lab, line)), plainly(lab.shell("d1", &format!("{UNTIL} {line}"))));
         if ours != *meant.as_ref().unwrap_or(&theirs) {
@@ -50,8 +49,19 @@ fn each_line_gives_what_it_gives_with_docker() {
         }
     }
     assert!(differences.is_empty(), "{}\n{}", differences.join("\n\n"), lab.logs());
-    let left = "ls /var/lib/cluster/runtime/containers /var/lib/cluster/plain/containers /var/lib/cluster/volumes | grep -v '^/' | grep .";
+    lab
+}
+
+#[test]
+fn each_line_about_containers_gives_what_it_gives_with_docker() {
+    let lab = compare(include_str!("docker/containers.txt"));
+    let left = "cd /var/lib/cluster; find runtime/containers plain/containers volumes -mindepth 1 | grep .";
     lab.until("nothing is left of them", || (lab.shell("m1", left).code != 0).then_some(()));
+}
+
+#[test]
+fn each_line_about_images_and_services_gives_what_it_gives_with_docker() {
+    compare(include_str!("docker/cluster.txt"));
 }
 
 #[test]
@@ -97,6 +107,21 @@ fn they_live_through_the_daemons_end_a_cluster_and_a_loss_of_power() {
 }
 
 #[test]
+fn a_host_that_was_taken_over_has_no_way_into_the_networks_of_another() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let address = must(&lab, "docker run -d --name db web >/dev/null && docker inspect -f {{.NetworkSettings.IPAddress}} db");
+    lab.must("m1", &["service", "create", "--name", "shop", "--constraint", "node.role==manager", "web"]);
+    let task = must(&lab, "docker inspect -f '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' $(docker ps -qf name=shop)");
+    let ask = |address: &str| format!("curl -sf -m 2 {address}/cgi-bin/index.cgi");
+    must(&lab, &format!("until_ '{}'", ask(&address)));
+    lab.until("the overlay leads to m1", || (lab.shell("w1", &ask(&task)).code == 0).then_some(()));
+    // Its daemon would take the route away again.
+    let route = format!("ip route add {address} $(ip route get {task} | grep -o 'via [^ ]* dev [^ ]*') onlink");
+    assert_eq!(lab.shell("w1", &format!("pkill -STOP -x cluster && {route}")).code, 0);
+    assert_ne!(lab.shell("w1", &ask(&address)).code, 0);
+}
+
+#[test]
 fn who_goes_away_or_does_not_read_leaves_nothing_and_holds_nobody() {
     let lab = alone(&["m1"]);
     must(&lab, "docker run -d --name site web sh -c 'while echo line; do sleep 0.2; done'");
@@ -117,6 +142,9 @@ fn who_goes_away_or_does_not_read_leaves_nothing_and_holds_nobody() {
     assert_eq!(must(&lab, "docker logs -f --tail 0 site | head -n 2"), "line\nline");
     drop(followers);
     lab.until("their connections are closed", || (open() < before + 20).then_some(()));
+
+    let last = "docker run --name long web seq 100000 >/dev/null; docker logs --tail 30000 long | sed -n '1p;$='; docker rm long";
+    assert_eq!(must(&lab, last), "70001\n30000\nlong");
 
     // Its output waits for him, and its removal does not.
     must(

@@ -70,7 +70,15 @@ fn rules(view: &ViewItems) -> Ruleset {
     let forward = |protocol, published, at, target| Forward { protocol, published, at, address: Ipv4Addr::new(10, 196, 1, 10), target };
     let forwards = [forward(Protocol::Udp, 53, None, 5353), forward(Protocol::Tcp, 5432, Some(Ipv4Addr::LOCALHOST), 5432)];
     let closed = BTreeSet::from([(8081, Protocol::Tcp)]);
-    desired(&Wanted { tag: "x", view, attached: &attached, forwards: &forwards, closed: &closed, is_router: false })
+    desired(&Wanted {
+        tag: "x",
+        view,
+        attached: &attached,
+        forwards: &forwards,
+        closed: &closed,
+        local: &BTreeSet::new(),
+        is_router: false,
+    })
 }
 
 #[test]

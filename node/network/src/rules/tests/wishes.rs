@@ -95,6 +95,7 @@ pub(in crate::rules) fn basis() -> impl Strategy<Value = Basis> {
             forwards,
             closed,
             is_router,
+            local: Default::default(),
         },
     )
 }
