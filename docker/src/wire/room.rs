@@ -6,8 +6,9 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::endpoints::Access;
 
@@ -19,18 +20,25 @@ pub(super) const ALL: usize = 512;
 const TURNS: usize = 2;
 /// An answer that takes longer waits for something, and the next one is begun.
 const TURN: Duration = Duration::from_millis(200);
+/// A turn rests so many times as long as its answer took: a reader gets half a processor, however fast he asks.
+const REST: u32 = 3;
 
 /// The readers of one socket or port.
 pub struct Room {
     seats: Arc<Semaphore>,
-    /// The turns of each reader. Each of his connections holds them.
-    readers: Mutex<HashMap<String, Weak<Semaphore>>>,
+    readers: Mutex<HashMap<String, Weak<Reader>>>,
+}
+
+/// The share of one of them.
+struct Reader {
+    seats: Arc<Semaphore>,
+    turns: Arc<Semaphore>,
 }
 
 /// The place of one connection.
 pub struct Seat {
     pub(super) access: Access,
-    reader: Option<(Arc<Semaphore>, OwnedSemaphorePermit)>,
+    reader: Option<(Arc<Reader>, [OwnedSemaphorePermit; 2])>,
 }
 
 impl Default for Room {
@@ -47,24 +55,28 @@ impl Room {
         }
         let (seat, who) = (Arc::clone(&self.seats).try_acquire_owned().ok()?, who());
         let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
-        readers.retain(|_, turns| turns.strong_count() > 0);
-        let turns = readers.get(&who).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(Semaphore::new(TURNS)));
-        readers.insert(who, Arc::downgrade(&turns));
-        (Arc::strong_count(&turns) <= EACH).then(|| Seat { access, reader: Some((turns, seat)) })
+        readers.retain(|_, reader| reader.strong_count() > 0);
+        let new = || Arc::new(Reader { seats: Arc::new(Semaphore::new(EACH)), turns: Arc::new(Semaphore::new(TURNS)) });
+        let reader = readers.get(&who).and_then(Weak::upgrade).unwrap_or_else(new);
+        readers.insert(who, Arc::downgrade(&reader));
+        let own = Arc::clone(&reader.seats).try_acquire_owned().ok()?;
+        Some(Seat { access, reader: Some((reader, [seat, own])) })
     }
 }
 
 impl Seat {
     /// Makes an answer when it is this caller's turn.
     pub(super) async fn in_turn<T>(&self, answer: impl Future<Output = T>) -> T {
-        let Some((turns, _)) = &self.reader else { return answer.await };
-        let (turn, mut answer) = (turns.acquire().await, pin!(answer));
-        let early = timeout(TURN, &mut answer).await;
-        drop(turn);
-        match early {
-            Ok(answer) => answer,
-            Err(_) => answer.await,
-        }
+        let Some((reader, _)) = &self.reader else { return answer.await };
+        let (turn, begun, mut answer) = (Arc::clone(&reader.turns).acquire_owned().await, Instant::now(), pin!(answer));
+        let Ok(made) = timeout(TURN, &mut answer).await else {
+            drop(turn);
+            return answer.await;
+        };
+        // He is remembered meanwhile: he gets no new turns by connecting again.
+        let held = (turn, Arc::clone(reader));
+        tokio::spawn(sleep(begun.elapsed() * REST).map(|()| drop(held)));
+        made
     }
 }
 
@@ -81,5 +93,12 @@ mod tests {
         assert!(room.enter(Access::Full, String::new).is_some());
         seats[0].pop();
         assert_eq!((fill(1).len(), fill(0).len()), (0, 1));
+    }
+
+    #[tokio::test]
+    async fn who_asks_without_end_waits_between_his_answers() {
+        let seat = Room::default().enter(Access::Read, String::new).unwrap();
+        assert_eq!(std::iter::from_fn(|| seat.in_turn(async {}).now_or_never()).take(100).count(), TURNS);
+        seat.in_turn(async {}).await;
     }
 }

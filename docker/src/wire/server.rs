@@ -89,7 +89,7 @@ pub async fn serve_connection<S>(engine: Arc<Engine>, stream: S, seat: Seat, hun
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    converse(stream, hung_up, |request, gone| answer(Arc::clone(&engine), request, &seat, gone)).await;
+    converse(stream, hung_up, |request, gone| seat.in_turn(answer(Arc::clone(&engine), request, seat.access, gone))).await;
 }
 
 /// The same with anything that answers. That is given what is cancelled when the client is gone.
@@ -138,17 +138,17 @@ fn respond(answer: Answer) -> Result<Reply, Infallible> {
     Ok(reply)
 }
 
-async fn answer(engine: Arc<Engine>, request: Request<Unread>, seat: &Seat, gone: CancellationToken) -> Answer {
+async fn answer(engine: Arc<Engine>, request: Request<Unread>, access: Access, gone: CancellationToken) -> Answer {
     let (method, path) = (request.method().clone(), percent_decode_str(request.uri().path()).decode_utf8_lossy().into_owned());
     let (version, path) = Version::split(&path)?;
     let (endpoint, object) = endpoints::find(method.as_str(), path).ok_or_else(|| Fault::missing("page not found"))?;
-    if seat.access < endpoint.needs {
+    if access < endpoint.needs {
         let message = format!("this caller may only read, and {method} {path} is more: it needs `--docker-access full`");
         return Err(Fault::new(StatusCode::FORBIDDEN, message));
     }
-    let answer = (endpoint.answer)(engine, Call::new(request.into_parts(), version, object, seat.access, gone));
+    let answer = (endpoint.answer)(engine, Call::new(request.into_parts(), version, object, access, gone));
     if endpoint.needs == Access::Read || method == Method::GET || method == Method::HEAD {
-        return seat.in_turn(answer).await;
+        return answer.await;
     }
     // A task of its own: a client that goes away leaves nothing half done.
     tokio::spawn(answer).await.map_err(Fault::failed)?
