@@ -72,6 +72,18 @@ fn failed(path: &Path, error: &io::Error) -> PlainError {
 mod tests {
     use super::*;
 
+    #[test]
+    fn what_each_earlier_version_kept_is_read() {
+        fn all<T: DeserializeOwned>(name: &str) -> Vec<T> {
+            cluster_golden::written(name).iter().map(|file| serde_json::from_slice(&fs::read(file).unwrap()).unwrap()).collect()
+        }
+        let is_whole =
+            |it: &crate::Container| it.uses("data") && it.wish.restart == crate::Restart::OnFailure(3) && it.state.health.is_some();
+        assert!(all("plain-container.json").iter().all(is_whole));
+        assert!(all::<crate::Network>("plain-network.json").iter().all(|network| network.range.is_some()));
+        assert!(all::<crate::Volume>("plain-volume.json").iter().all(|volume| volume.labels.len() == 1));
+    }
+
     #[tokio::test]
     async fn what_cannot_be_read_is_left_out_and_stays() {
         let dir = tempfile::tempdir().unwrap();
