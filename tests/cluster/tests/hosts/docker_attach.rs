@@ -25,7 +25,8 @@ fn address(lab: &Lab, container: &str) -> String {
 
 /// Waits until a container of the worker is answered there, and seen under its own address.
 fn reaches(lab: &Lab, container: &str, to: &str) {
-    let (fetch, seen) = (format!("exec {container} wget -qO- -T 2 http://{to}/cgi-bin/index.cgi"), format!("client {}", address(lab, container)));
+    let (fetch, seen) =
+        (format!("exec {container} timeout 3 wget -qO- http://{to}/cgi-bin/index.cgi"), format!("client {}", address(lab, container)));
     lab.until(&format!("{container} reaches {to}"), || ask(lab, "w1", &fetch).out.lines().any(|line| line == seen).then_some(()));
 }
 
@@ -46,7 +47,9 @@ fn a_plain_container_finds_services_by_name_and_holds_its_network() {
     reaches(&lab, "one", "web");
     reaches(&lab, "one", vip.split('/').next().unwrap());
     let (first, page) = (address(&lab, "one"), format!("http://{}/cgi-bin/index.cgi", address(&lab, "one")));
-    lab.until("the service reaches it", || (lab.ask("m1", &["exec", "web", "wget", "-qO-", "-T", "2", &page]).code == 0).then_some(()));
+    lab.until("the service reaches it", || {
+        (lab.ask("m1", &["exec", "web", "timeout", "3", "wget", "-qO-", &page]).code == 0).then_some(())
+    });
 
     // Neither its daemon nor a manager is needed for what the host has borrowed.
     lab.kill_daemon("m1", "KILL");
