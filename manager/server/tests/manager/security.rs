@@ -64,7 +64,11 @@ async fn every_method_refuses_every_caller_that_it_is_not_for() {
     }
     callers.push((Some(CallerKind::Anyone), pinned, String::new()));
     // What a host's socket alone has is not here.
-    for (path, _) in TABLE.iter().filter(|(path, _)| ![".Local/", ".Lock/"].iter().any(|service| path.contains(service))) {
+    let mut methods: Vec<_> =
+        TABLE.iter().filter(|(path, _)| ![".Local/", ".Lock/"].iter().any(|service| path.contains(service))).collect();
+    // Who has left may call nothing.
+    methods.sort_by_key(|(path, _)| path.ends_with("Dispatcher/Leave"));
+    for (path, _) in methods {
         for (kind, channel, token) in &callers {
             let may = kind.is_some_and(|kind| allowed(path, kind));
             let refusal = if *kind == Some(CallerKind::Anyone) { Code::Unauthenticated } else { Code::PermissionDenied };
