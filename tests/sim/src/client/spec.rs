@@ -237,6 +237,7 @@ pub(crate) fn wish(view: &View, chance: &mut Chance) -> Option<Wish> {
             name: network,
             // Few addresses, so that they are used up.
             subnet: format!("10.{}.0.0/27", 1 + chance.below(NETWORKS)).parse().ok(),
+            attachable: true,
             ..NetworkSpec::default()
         }),
         70..=71 => Wish::RemoveNetwork(network),
@@ -247,8 +248,9 @@ pub(crate) fn wish(view: &View, chance: &mut Chance) -> Option<Wish> {
         90 => Wish::Node(chance.pick(&nodes)?, NodeEdit::Role(Role::Manager)),
         91 => Wish::Node(chance.pick(&nodes)?, NodeEdit::Role(Role::Worker)),
         92 => Wish::Node(chance.pick(&nodes)?, NodeEdit::Availability(Availability::Pause)),
-        93..=97 => Wish::Node(chance.pick(&nodes)?, NodeEdit::Zone(chance.percent(60).then(|| "a".to_owned()))),
+        93..=96 => Wish::Node(chance.pick(&nodes)?, NodeEdit::Zone(chance.percent(60).then(|| "a".to_owned()))),
+        97 => Wish::Borrow(chance.pick(&nodes)?, network, chance.within(1..=2)),
         98 => Wish::RemoveNode(chance.pick(nodes.get(5..)?)?),
-        _ => return None,
+        _ => view.networks().flat_map(|network| network.loans()).map(|(_, node, loan)| Wish::GiveBack(node, loan)).next()?,
     })
 }

@@ -21,6 +21,9 @@ pub(crate) enum Wish {
     Steer(String, Steer),
     CreateNetwork(NetworkSpec),
     RemoveNetwork(String),
+    /// A node asks for a block of a network, under the number of a loan.
+    Borrow(NodeId, String, u64),
+    GiveBack(NodeId, u64),
     Node(NodeId, NodeEdit),
     RemoveNode(NodeId),
     /// Running tasks are to move until they are spread evenly.
@@ -167,6 +170,8 @@ impl fmt::Display for Wish {
             Self::Steer(name, steer) => write!(f, "{steer:?} {name}"),
             Self::CreateNetwork(spec) => write!(f, "create network {}", spec.name),
             Self::RemoveNetwork(name) => write!(f, "remove network {name}"),
+            Self::Borrow(node, name, loan) => write!(f, "node {} borrows {loan} of network {name}", node.short()),
+            Self::GiveBack(node, loan) => write!(f, "node {} gives {loan} back", node.short()),
             Self::Node(node, edit) => write!(f, "node {} {edit:?}", node.short()),
             Self::RemoveNode(node) => write!(f, "remove node {}", node.short()),
             Self::Rebalance => write!(f, "rebalance"),

@@ -8,7 +8,7 @@ mod volume;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_decide::{canary, network, rebalance, revision, validate};
+use cluster_decide::{canary, loans, network, rebalance, revision, validate};
 use cluster_state::View;
 use cluster_types::route::Answers;
 use cluster_types::{
@@ -104,6 +104,8 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
         Wish::Image(deed) => image::changes(view, deed, now, request.key),
         Wish::Deploy(_) | Wish::RemoveVolume(..) | Wish::MoveVolumes(..) => Err("it takes more than one look at the state".to_owned()),
         Wish::CreateNetwork(spec) => create_network(view, made.clone().next_id(), spec),
+        Wish::Borrow(node, name, loan) => loans::lend(view, *node, name, *loan).map_err(|refusal| refusal.to_string()),
+        Wish::GiveBack(node, loan) => Ok(loans::take_back(view, *node, &[*loan])),
         Wish::RemoveNetwork(name) => {
             let network = view.network_by_name(name).ok_or("there is no such network")?;
             Ok(vec![Change::Remove { key: ObjectKey::Network(network.id), expect: None }])
