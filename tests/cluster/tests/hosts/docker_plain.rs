@@ -101,6 +101,8 @@ fn they_live_through_the_daemons_end_a_cluster_and_a_loss_of_power() {
 
     lab.power_off("m1");
     lab.power_on("m1");
+    // A host of the lab comes back with another hardware address.
+    lab.shell("client", "ip neighbour flush all");
     states(&lab, "held=exited made=created off=exited site=running");
     answers(&lab);
     assert_eq!(must(&lab, "docker exec site cat /f && docker start made"), "kept\nmade");
@@ -108,7 +110,7 @@ fn they_live_through_the_daemons_end_a_cluster_and_a_loss_of_power() {
 
 #[test]
 fn a_host_that_was_taken_over_has_no_way_into_the_networks_of_another() {
-    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let mut lab = Lab::cluster(&["m1"], &["w1"]);
     let address = must(&lab, "docker run -d --name db web >/dev/null && docker inspect -f {{.NetworkSettings.IPAddress}} db");
     lab.must("m1", &["service", "create", "--name", "shop", "--constraint", "node.role==manager", "web"]);
     let task = must(&lab, "docker inspect -f '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' $(docker ps -qf name=shop)");
@@ -117,8 +119,13 @@ fn a_host_that_was_taken_over_has_no_way_into_the_networks_of_another() {
     lab.until("the overlay leads to m1", || (lab.shell("w1", &ask(&task)).code == 0).then_some(()));
     // Its daemon would take the route away again.
     let route = format!("ip route add {address} $(ip route get {task} | grep -o 'via [^ ]* dev [^ ]*') onlink");
-    assert_eq!(lab.shell("w1", &format!("pkill -STOP -x cluster && {route}")).code, 0);
+    lab.kill_daemon("w1", "KILL");
+    assert_eq!(lab.shell("w1", &route).code, 0);
     assert_ne!(lab.shell("w1", &ask(&address)).code, 0);
+    // Nothing else is in its way.
+    lab.kill_daemon("m1", "KILL");
+    let opened = lab.shell("m1", "nft flush chain $(nft list tables | grep -o 'ip cluster_.*') local");
+    lab.until(&format!("it gets in without that rule: {opened:?}"), || (lab.shell("w1", &ask(&address)).code == 0).then_some(()));
 }
 
 #[test]
