@@ -18,7 +18,7 @@ use crate::wire::{Answer, Call, Fault, go, reply};
 
 pub(super) async fn create(engine: &Arc<Engine>, mut call: Call) -> Answer {
     let (plain, body) = (engine.plain()?, Value::Object(call.json().await?));
-    let image = image(engine, body["Image"].as_str().unwrap_or_default(), call.text("platform")).await?;
+    let image = image(engine, go::field(&body, "Image").as_str().unwrap_or_default(), call.text("platform")).await?;
     let Asked { mut wish, host, mut warnings } = wish::read(&body, call.text("name"), &image)?;
     // The `docker` command takes any 404 for a missing image.
     let not_of_image = |fault: Fault| if fault.status == StatusCode::NOT_FOUND { Fault::bad(fault.message) } else { fault };
@@ -26,7 +26,7 @@ pub(super) async fn create(engine: &Arc<Engine>, mut call: Call) -> Answer {
     mount_others(plain, &host, &mut wish).await.map_err(not_of_image)?;
     wish::add_anonymous(&mut wish)?;
     find_sources(&host, &wish)?;
-    let settings = body["NetworkingConfig"]["EndpointsConfig"].as_object().into_iter().flat_map(Map::values).chain([&body]);
+    let settings = places(&body).as_object().into_iter().flat_map(Map::values).chain([&body]);
     warnings.extend(settings.flat_map(endpoint::unheeded).map(|key| format!("{key} has no effect here.")));
     if wish.spec.network != NetworkMode::Default && !std::mem::take(&mut wish.ports).is_empty() {
         warnings.push(format!("Published ports are discarded when using {} network mode", host.network_mode));
@@ -62,8 +62,13 @@ async fn image(engine: &Engine, reference: &str, platform: &str) -> Result<Image
     engine.plain()?.image(digest.as_deref().unwrap_or(reference)).ok_or_else(|| Fault::missing(format!("No such image: {name}")))
 }
 
+/// What a request says of each of its networks.
+fn places(body: &Value) -> &Value {
+    go::field(go::field(body, "NetworkingConfig"), "EndpointsConfig")
+}
+
 async fn connect(engine: &Engine, body: &Value, host: &Host, wish: &mut Wish) -> Result<(), Fault> {
-    let mode = if body["NetworkDisabled"] == true { "none" } else { host.network_mode.as_str() };
+    let mode = if wish.given["Config"]["NetworkDisabled"] == true { "none" } else { host.network_mode.as_str() };
     wish.spec.network = match (mode, mode.strip_prefix("container:")) {
         ("host", _) => NetworkMode::Host,
         ("none", _) => NetworkMode::None,
@@ -78,7 +83,7 @@ async fn connect(engine: &Engine, body: &Value, host: &Host, wish: &mut Wish) ->
             }
         }
         (_, None) => {
-            wish.endpoints = endpoints(engine, &body["NetworkingConfig"]["EndpointsConfig"], host).await?;
+            wish.endpoints = endpoints(engine, places(body), host).await?;
             NetworkMode::Default
         }
     };

@@ -28,8 +28,9 @@ pub(super) struct Asked {
 
 /// See the module.
 pub(super) fn read(body: &Value, name: &str, image: &Image) -> Result<Asked, Fault> {
-    let (config, host) = (go::read::<Config>(body)?.over(&image.config)?, go::read::<Host>(&body["HostConfig"])?);
-    let mut warnings = unheeded(&body["HostConfig"])?;
+    let given = go::field(body, "HostConfig");
+    let (config, host) = (go::read::<Config>(body)?.over(&image.config)?, go::read::<Host>(given)?);
+    let mut warnings = unheeded(given)?;
     let mut wish = Wish {
         name: name.trim_start_matches('/').to_owned(),
         image: config.image.clone(),
@@ -41,8 +42,8 @@ pub(super) fn read(body: &Value, name: &str, image: &Image) -> Result<Asked, Fau
     };
     host.apply(&mut wish, &mut warnings)?;
     mounts::add(&host, &mut wish)?;
-    go::read::<Resources>(&body["HostConfig"])?.apply(&mut wish)?;
-    wish.given = json!({ "Config": config, "HostConfig": body["HostConfig"] });
+    go::read::<Resources>(given)?.apply(&mut wish)?;
+    wish.given = json!({ "Config": config, "HostConfig": given });
     Ok(Asked { wish, host, warnings })
 }
 

@@ -1,23 +1,62 @@
-//! JSON as Go reads and writes it: `null` for what is empty, and a first day for times that never came.
+//! JSON as Go reads and writes it: keys in any case, `null` for what is empty, and a first day for times that never came.
 
-use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde::de::value::{MapDeserializer, SeqDeserializer};
+use serde::de::{DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
+use serde_json::{Error, Value};
 
 use super::Fault;
 
 /// Reads what a client has sent. A `null` is as good as nothing.
 pub(crate) fn read<T: DeserializeOwned>(value: &Value) -> Result<T, Fault> {
-    let value = if value.is_null() { Value::Object(Default::default()) } else { without_nulls(value) };
-    serde_json::from_value(value).map_err(|error| Fault::bad(format!("invalid JSON: {error}")))
+    T::deserialize(Loose(value)).map_err(|error| Fault::bad(format!("invalid JSON: {error}")))
 }
 
-fn without_nulls(value: &Value) -> Value {
-    match value {
-        Value::Object(fields) => {
-            fields.iter().filter(|(_, value)| !value.is_null()).map(|(key, value)| (key.clone(), without_nulls(value))).collect()
+/// A field of an object, in whichever case it is spelt; `null` when it has none.
+pub(crate) fn field<'a>(object: &'a Value, key: &str) -> &'a Value {
+    object.as_object().into_iter().flatten().find(|(has, _)| has.eq_ignore_ascii_case(key)).map_or(&Value::Null, |(_, value)| value)
+}
+
+/// A value whose keys are taken for the fields that they spell. A `HostIP` that was passed over would open a port to the world.
+struct Loose<'a>(&'a Value);
+
+impl<'a> Loose<'a> {
+    fn visit_fields<V: Visitor<'a>>(self, names: &[&'a str], visitor: V) -> Result<V::Value, Error> {
+        let name = |key: &'a String| names.iter().find(|name| name.eq_ignore_ascii_case(key)).map_or(key.as_str(), |name| *name);
+        let fields = self.0.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
+        visitor.visit_map(MapDeserializer::new(fields.map(|(key, value)| (name(key), Loose(value)))))
+    }
+}
+
+impl<'a> Deserializer<'a> for Loose<'a> {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+        match self.0 {
+            Value::Object(_) => self.visit_fields(&[], visitor),
+            Value::Array(items) => visitor.visit_seq(SeqDeserializer::new(items.iter().map(Loose))),
+            other => other.deserialize_any(visitor),
         }
-        Value::Array(items) => items.iter().map(without_nulls).collect(),
-        other => other.clone(),
+    }
+
+    fn deserialize_option<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+        if self.0.is_null() { visitor.visit_none() } else { visitor.visit_some(self) }
+    }
+
+    fn deserialize_struct<V: Visitor<'a>>(self, _: &str, names: &'static [&'static str], visitor: V) -> Result<V::Value, Error> {
+        if self.0.is_object() || self.0.is_null() { self.visit_fields(names, visitor) } else { self.deserialize_any(visitor) }
+    }
+
+    serde::forward_to_deserialize_any! {
+        <V: Visitor<'a>>
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf unit unit_struct newtype_struct seq tuple tuple_struct map enum identifier ignored_any
+    }
+}
+
+impl<'a> IntoDeserializer<'a, Error> for Loose<'a> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
     }
 }
 

@@ -122,14 +122,15 @@ struct GivenUlimit {
 
 /// Warnings for what has no effect.
 pub(in crate::container) fn unheeded(given: &Value) -> Result<Vec<String>, Fault> {
-    if let Some((key, why)) = REFUSED.iter().find(|(key, _)| go::is_set(&given[key]) && given[key] != "local") {
+    let given = |key| go::field(given, key);
+    if let Some((key, why)) = REFUSED.iter().find(|(key, _)| go::is_set(given(key)) && given(key) != "local") {
         return Err(Fault::refused(format!("HostConfig.{key} cannot be had: {why}")));
     }
-    if let Some((key, words)) = WORDS.iter().find(|(key, words)| given[key].as_str().is_some_and(|word| !words.contains(&word))) {
-        return Err(Fault::bad(format!("HostConfig.{key} cannot be {}: leave it out, or say {}", given[key], words[1..].join(" or "))));
+    if let Some((key, words)) = WORDS.iter().find(|(key, words)| given(key).as_str().is_some_and(|word| !words.contains(&word))) {
+        return Err(Fault::bad(format!("HostConfig.{key} cannot be {}: leave it out, or say {}", given(key), words[1..].join(" or "))));
     }
-    let swappiness = Some("MemorySwappiness").filter(|key| given[key].as_i64().is_some_and(|value| value >= 0));
-    let keys = UNHEEDED.into_iter().filter(|key| go::is_set(&given[key])).chain(swappiness);
+    let swappiness = Some("MemorySwappiness").filter(|key| given(key).as_i64().is_some_and(|value| value >= 0));
+    let keys = UNHEEDED.into_iter().filter(|key| go::is_set(given(key))).chain(swappiness);
     Ok(keys.map(|key| format!("HostConfig.{key} has no effect here.")).collect())
 }
 

@@ -53,6 +53,14 @@ fn what_is_given_back_is_taken_again_as_the_same() {
 }
 
 #[test]
+fn the_case_of_a_field_means_nothing_and_that_of_a_label_stays() {
+    let host = json!({ "portBindings": { "80/tcp": [{ "HostIP": "127.0.0.1" }] } });
+    let wish = asked(json!({ "labels": { "image": "A" }, "hostConfig": host })).unwrap().wish;
+    assert_eq!((wish.ports[0].address, wish.spec.container.labels["image"].as_str()), (Some([127, 0, 0, 1].into()), "A"));
+    assert!(asked(json!({ "hostconfig": { "runtime": "runsc" } })).is_err());
+}
+
+#[test]
 fn nothing_is_dropped_without_a_word() {
     let with = |host: Value| asked(json!({ "HostConfig": host }));
     assert_eq!(
