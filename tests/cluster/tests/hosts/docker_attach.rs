@@ -1,22 +1,8 @@
 //! Plain containers of a worker take part in a network of the cluster.
 
-use cluster_lab::{Answer, Lab};
+use cluster_lab::Lab;
 
-fn ask(lab: &Lab, host: &str, words: &str) -> Answer {
-    lab.shell(host, &format!("DOCKER_HOST=unix:///run/cluster/docker.sock timeout 300 docker {words}"))
-}
-
-fn docker(lab: &Lab, host: &str, words: &str) -> String {
-    let answer = ask(lab, host, words);
-    assert_eq!(answer.code, 0, "docker {words}: {answer:?}");
-    answer.out.trim().to_owned()
-}
-
-fn refusal(lab: &Lab, host: &str, words: &str) -> String {
-    let answer = ask(lab, host, words);
-    assert_ne!(answer.code, 0, "docker {words}: {answer:?}");
-    answer.err
-}
+use crate::docker::{ask, docker, refusal};
 
 /// Of a container of the worker in the network `open`.
 fn address(lab: &Lab, container: &str) -> String {

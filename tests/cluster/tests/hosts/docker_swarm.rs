@@ -1,8 +1,11 @@
 //! The unmodified docker command makes a swarm of real hosts, and runs services and stacks there.
 
 use std::collections::BTreeSet;
+use std::io::{BufRead as _, BufReader, Write as _};
 
-use cluster_lab::{Answer, Lab};
+use cluster_lab::Lab;
+
+use crate::docker::{ask, docker};
 
 const STACK: &str = "
 services:
@@ -13,16 +16,6 @@ services:
 secrets:
   password: { file: ./password }
 ";
-
-fn ask(lab: &Lab, host: &str, words: &str) -> Answer {
-    lab.shell(host, &format!("DOCKER_HOST=unix:///run/cluster/docker.sock timeout 300 docker {words}"))
-}
-
-fn docker(lab: &Lab, host: &str, words: &str) -> String {
-    let answer = ask(lab, host, words);
-    assert_eq!(answer.code, 0, "docker {words}: {answer:?}");
-    answer.out.trim().to_owned()
-}
 
 fn tasks(lab: &Lab, service: &str) -> BTreeSet<String> {
     lab.running("m1", service).iter().map(|task| task["ID"].to_string()).collect()
@@ -81,4 +74,31 @@ fn docker_changes_a_service_of_ours_and_follows_it_to_the_end() {
     assert!(docker(&lab, "m1", &format!("service create {job} web done")).contains("job complete"));
     let log = docker(&lab, "m1", "service logs job");
     assert!(log.lines().any(|line| line.starts_with("job.") && line.ends_with("| done")), "{log}");
+}
+
+#[test]
+fn an_exec_and_a_followed_log_outlive_the_leader() {
+    const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
+    let mut lab = Lab::cluster(&MANAGERS, &[]);
+    let leader = lab.leader(&MANAGERS);
+    let other = MANAGERS.into_iter().find(|host| *host != leader).unwrap();
+    docker(&lab, other, "run -d --name box --entrypoint sleep web 600");
+    let stream = |words: &str| {
+        let line = format!("DOCKER_HOST=unix:///run/cluster/docker.sock exec timeout 300 docker {words}");
+        lab.spawn_program(other, "sh", &["-c", &line])
+    };
+    let (mut shell, mut log) = (stream("exec -i box sh"), stream("logs -f box"));
+    let mut keys = shell.stdin.take().unwrap();
+    let mut screens = [&mut shell, &mut log].map(|client| BufReader::new(client.stdout.take().unwrap()).lines());
+    let mut both_show = |word: &str| {
+        writeln!(keys, "echo {word}; echo {word} >/proc/1/fd/1").unwrap();
+        screens.iter_mut().for_each(|screen| assert_eq!(screen.next().unwrap().unwrap(), word));
+    };
+    both_show("before");
+    lab.kill_daemon(&leader, "KILL");
+    both_show("meanwhile");
+    lab.until("another manager leads", || (ask(&lab, other, "node update --label-add seen=yes m1").code == 0).then_some(()));
+    both_show("after");
+    docker(&lab, other, "rm -f box");
+    assert_eq!([shell, log].map(|mut client| client.wait().unwrap().code()), [Some(137), Some(0)]);
 }
