@@ -8,6 +8,7 @@ mod fault;
 mod filters;
 pub(crate) mod frame;
 pub(crate) mod go;
+mod hangups;
 mod head;
 pub(crate) mod hijack;
 pub(crate) mod reply;

@@ -24,6 +24,8 @@ pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
     let shows_tokens = call.access == Access::Full;
     memory::answer(engine, format!("swarm {shows_tokens}"), |moment| async move {
         let (mut swarm, tokens) = described(&moment).await?;
+        let keepers = moment.client.read(moment.client.images().list_keepers(pb::ListKeepersRequest {})).await?;
+        swarm["TLSInfo"] = json!({ "TrustRoot": keepers.root_pem });
         swarm["JoinTokens"] = if shows_tokens { tokens } else { json!({ "Worker": "", "Manager": "" }) };
         Ok(reply::line(&swarm))
     })

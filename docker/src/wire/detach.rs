@@ -32,13 +32,11 @@ impl DetachKeys {
     pub(super) fn pass(&mut self, input: &[u8]) -> (Vec<u8>, bool) {
         let mut passed = Vec::with_capacity(input.len());
         for byte in input {
-            if self.keys.get(self.typed) != Some(byte) {
-                passed.extend(&self.keys[..std::mem::take(&mut self.typed)]);
-            }
             if self.keys.get(self.typed) == Some(byte) {
-                self.typed += 1
+                self.typed += 1;
             } else {
-                passed.push(*byte)
+                // The key that breaks a sequence begins none. The command counts so, and would wait for ever if we left before it.
+                passed.extend(self.keys[..std::mem::take(&mut self.typed)].iter().chain([byte]));
             }
             if self.typed == self.keys.len() {
                 return (passed, true);
@@ -56,8 +54,8 @@ mod tests {
     fn a_sequence_is_found_across_pieces_and_a_part_of_it_goes_on() {
         let mut keys = DetachKeys::read("").unwrap();
         assert_eq!(
-            [keys.pass(b"a\x10"), keys.pass(b"\x10b"), keys.pass(b"\x10"), keys.pass(b"\x11c")],
-            [(b"a".to_vec(), false), (b"\x10\x10b".to_vec(), false), (Vec::new(), false), (Vec::new(), true)]
+            [keys.pass(b"a\x10"), keys.pass(b"\x10\x11"), keys.pass(b"\x10"), keys.pass(b"\x11c")],
+            [(b"a".to_vec(), false), (b"\x10\x10\x11".to_vec(), false), (Vec::new(), false), (Vec::new(), true)]
         );
         assert_eq!(DetachKeys::read("ctrl-@,q").unwrap().keys, b"\0q");
         assert!(["ctrl-1", "ab", "a,,b"].iter().all(|text| DetachKeys::read(text).is_err()));

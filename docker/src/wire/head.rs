@@ -2,6 +2,8 @@
 //!
 //! hyper's own timer counts from the last answer, and ends a connection without a word. So it is given one that never runs out, and only tells
 //! when a head is awaited. A head that takes too long is ended with bytes that none can have: hyper answers 400, and closes.
+//!
+//! Scripts write `?filters={"type":["container"]}` as it is, which Go takes and hyper does not. So the first line is escaped on its way.
 
 use std::io;
 use std::pin::Pin;
@@ -9,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use percent_encoding::percent_encode_byte;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep};
@@ -25,6 +28,16 @@ struct Head {
     bytes: usize,
     /// None before its first byte.
     end: Option<Pin<Box<Sleep>>>,
+    line: Line,
+}
+
+/// How far the first line has come.
+#[derive(Default, Clone, Copy, PartialEq, Eq)]
+enum Line {
+    #[default]
+    Awaited,
+    Begun,
+    Whole,
 }
 
 /// The timer for hyper. It has a head while one is awaited.
@@ -83,21 +96,41 @@ impl Drop for Awaited {
 impl Head {
     /// Reads on. Gives how many bytes came, or none when this head will never be whole.
     fn read(&mut self, stream: Pin<&mut impl AsyncRead>, context: &mut Context<'_>, room: &mut [u8]) -> Poll<io::Result<Option<usize>>> {
-        let most = room.len().min(BYTES - self.bytes);
+        // An escape takes three bytes.
+        let most = (room.len() / 3).min(BYTES.saturating_sub(self.bytes));
         if most == 0 {
             return Poll::Ready(Ok(None));
         }
-        let mut room = ReadBuf::new(&mut room[..most]);
-        if stream.poll_read(context, &mut room)?.is_pending() {
+        let mut came = ReadBuf::new(&mut room[..most]);
+        if stream.poll_read(context, &mut came)?.is_pending() {
             return self.end.as_mut().map_or(Poll::Pending, |end| end.as_mut().poll(context).map(|()| Ok(None)));
         }
-        let came = room.filled();
+        let came = self.line.escape(came.filled());
+        room[..came.len()].copy_from_slice(&came);
         self.bytes += came.len();
-        // Some clients send an empty line after a body.
-        if !came.trim_ascii().is_empty() {
+        if self.line != Line::Awaited {
             self.end.get_or_insert_with(|| Box::pin(sleep(TIME)));
         }
         Poll::Ready(Ok(Some(came.len()).filter(|count| *count > 0 || self.end.is_none())))
+    }
+}
+
+impl Line {
+    fn escape(&mut self, came: &[u8]) -> Vec<u8> {
+        let mut escaped = Vec::with_capacity(came.len());
+        for &byte in came {
+            *self = match (*self, byte) {
+                // Some clients send an empty line after a body.
+                (Self::Awaited, b'\r' | b'\n') => Self::Awaited,
+                (Self::Whole, _) | (_, b'\n') => Self::Whole,
+                _ => Self::Begun,
+            };
+            match (*self, byte) {
+                (Self::Begun, b'"' | b'<' | b'>') => escaped.extend(percent_encode_byte(byte).bytes()),
+                _ => escaped.push(byte),
+            }
+        }
+        escaped
     }
 }
 

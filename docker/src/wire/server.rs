@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::io::{self, Write as _};
-use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,12 +12,12 @@ use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
 use serde_json::json;
-use tokio::io::unix::AsyncFd;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, Interest};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::hangups::Hangups;
 use super::head::Heads;
 use super::reply::{self, Answer, Reply};
 use super::room::{ALL, EACH, Room, Seat};
@@ -34,25 +33,33 @@ const LINGER: Duration = Duration::from_secs(1);
 /// Before it is tried again to take a connection: the process may be out of descriptors.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Answers everybody who comes to a socket, for ever.
-pub async fn serve(engine: Arc<Engine>, listener: UnixListener, access: Access) {
+/// What answers everybody who comes to a socket, for ever.
+///
+/// # Errors
+/// When the process is out of descriptors.
+pub fn serve(engine: Arc<Engine>, listener: UnixListener, access: Access) -> io::Result<impl Future<Output = ()>> {
+    let hangups = Hangups::new()?;
+    Ok(async move { tokio::join!(hangups.tell(), accept(&engine, &listener, access, &hangups)).0 })
+}
+
+async fn accept(engine: &Arc<Engine>, listener: &UnixListener, access: Access, hangups: &Arc<Hangups>) {
     let room = Room::default();
     loop {
-        if let Err(error) = listener.accept().await.and_then(|(stream, _)| take(&engine, stream, access, &room)) {
+        if let Err(error) = listener.accept().await.and_then(|(stream, _)| take(engine, stream, access, &room, hangups)) {
             tracing::warn!(%error, "a client of docker's API could not be taken");
             tokio::time::sleep(PAUSE).await;
         }
     }
 }
 
-fn take(engine: &Arc<Engine>, stream: UnixStream, access: Access, room: &Room) -> io::Result<()> {
+fn take(engine: &Arc<Engine>, stream: UnixStream, access: Access, room: &Room, hangups: &Arc<Hangups>) -> io::Result<()> {
     let Some(seat) = room.enter(access, || container(&stream).unwrap_or_default()) else {
         let message = format!("too many connections: a container may have {EACH}, and all of a host {ALL}; close some");
         // A new socket has room for it, and nobody is waited for.
         drop(stream.into_std()?.write(&refusal(StatusCode::TOO_MANY_REQUESTS, &message)));
         return Ok(());
     };
-    let hung_up = hung_up(watcher(&stream)?);
+    let hung_up = hangups.watch(&stream)?;
     tokio::spawn(serve_connection(Arc::clone(engine), stream, seat, hung_up));
     Ok(())
 }
@@ -69,19 +76,6 @@ pub fn refusal(status: StatusCode, message: &str) -> Vec<u8> {
     let body = reply::line(&json!({ "message": message }));
     let head = format!("HTTP/1.1 {status}\r\nContent-Type: {}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n", reply::JSON, body.len());
     [head.as_bytes(), &body].concat()
-}
-
-/// Clients close their sending side and read on, so the end of their bytes says nothing. Who listens for urgent data alone is woken only when
-/// both sides are closed.
-fn watcher(stream: &UnixStream) -> io::Result<AsyncFd<OwnedFd>> {
-    let socket = stream.as_fd().try_clone_to_owned()?;
-    // SAFETY: an `OwnedFd` stays open, and is the same file, for as long as the `AsyncFd` holds it.
-    #[expect(unsafe_code, reason = "tokio asks for this promise in general; an owned descriptor keeps it")]
-    unsafe { AsyncFd::register_with_interest(socket, Interest::PRIORITY) }.map_err(Into::into)
-}
-
-async fn hung_up(watcher: AsyncFd<OwnedFd>) {
-    drop(watcher.ready(Interest::PRIORITY).await);
 }
 
 /// Answers one client. `hung_up` ends when it is gone.

@@ -45,7 +45,7 @@ pub(crate) async fn open(
     // A task for each: who floods one holds up no other.
     let mut tasks = tokio::task::JoinSet::new();
     for (listener, access) in [(operator, Access::Full), (full, Access::Full), (read, Access::Read)] {
-        tasks.spawn(serve(Arc::clone(&engine), listener, access));
+        tasks.spawn(serve(Arc::clone(&engine), listener, access).map_err(DaemonError::host("watching docker's clients"))?);
     }
     Ok(async move { drop(tokio::join!(tasks.join_all(), port)) })
 }

@@ -76,7 +76,8 @@ pub(crate) async fn pull(inner: &Arc<Inner>, image: &ImageRef, credentials: Opti
 
 /// The digest that a registry has for a tag now.
 pub(crate) async fn look_up(inner: &Inner, image: &ImageRef) -> Result<String, ImageError> {
-    let bytes = Registry::new(inner, image.clone(), None)?.manifest(image.tag.as_deref().unwrap_or("latest"), &accepted()).await?;
+    let bytes =
+        Registry::outside(inner, image.clone(), None).await?.manifest(image.tag.as_deref().unwrap_or("latest"), &accepted()).await?;
     manifest::parse(&bytes)?;
     Ok(Digest::of(&bytes).to_string())
 }
@@ -84,7 +85,7 @@ pub(crate) async fn look_up(inner: &Inner, image: &ImageRef) -> Result<String, I
 /// The manifest or the index that an image names by its digest, from its registry outside.
 pub(crate) async fn describe(inner: &Inner, image: &ImageRef) -> Result<Vec<u8>, ImageError> {
     let digest = image.digest.as_deref().ok_or_else(|| ImageError::Missing(image.to_string()))?;
-    let bytes = Registry::new(inner, image.clone(), None)?.manifest(digest, &accepted()).await?;
+    let bytes = Registry::outside(inner, image.clone(), None).await?.manifest(digest, &accepted()).await?;
     expect(&Digest::of(&bytes), Some(digest)).map(|()| bytes)
 }
 
@@ -92,8 +93,12 @@ pub(crate) async fn describe(inner: &Inner, image: &ImageRef) -> Result<Vec<u8>,
 pub(crate) async fn enter(inner: &Inner, registry: &str, credentials: Credentials) -> Result<(), ImageError> {
     let nothing = ImageRef { registry: registry.to_owned(), repository: String::new(), tag: None, digest: None };
     let is_own = nothing.is_own();
-    let registry = Registry::new(inner, nothing, Some(credentials))?;
-    if is_own { registry.in_plain() } else { registry }.enter().await
+    let registry = if is_own {
+        Registry::own(inner, nothing, Some(credentials))?
+    } else {
+        Registry::outside(inner, nothing, Some(credentials)).await?
+    };
+    registry.enter().await
 }
 
 fn accepted() -> Vec<&'static str> {
@@ -106,7 +111,7 @@ pub(crate) async fn layer(
     image: ImageRef,
     digest: &Digest,
 ) -> Result<impl Stream<Item = Result<Bytes, ImageError>> + Send + use<>, ImageError> {
-    let registry = Registry::new(inner, image, None)?;
+    let registry = Registry::outside(inner, image, None).await?;
     let response = registry.blob(digest).await?;
     Ok(response.bytes_stream().map(move |piece| piece.map_err(|error| registry.broken(error))))
 }
@@ -122,21 +127,21 @@ async fn run(inner: &Arc<Inner>, image: &ImageRef, credentials: Option<Credentia
 
 /// A name that the cluster has is the cluster's, and what is named by its digest is the same everywhere: it is asked first.
 async fn fetch_near(inner: &Arc<Inner>, image: &ImageRef, credentials: Option<Credentials>, report: Report) -> Outcome {
-    let outside = |credentials| Registry::new(inner, image.clone(), credentials);
+    let outside = |credentials| Registry::outside(inner, image.clone(), credentials);
     let Some(near) = inner.own_registry.get().cloned() else {
         if image.is_own() {
             let reason = "this host's registry does not answer".to_owned();
             return Err(ImageError::Unreachable { registry: image.registry.clone(), reason });
         }
-        return fetch(inner, image, outside(credentials)?, report).await;
+        return fetch(inner, image, outside(credentials).await?, report).await;
     };
-    let own = Registry::new(inner, ImageRef { registry: near, ..image.clone() }, None)?.in_plain();
+    let own = Registry::own(inner, ImageRef { registry: near, ..image.clone() }, None)?;
     if image.is_own() {
         return fetch(inner, image, own, report).await;
     }
     match fetch(inner, image, own.in_place_of(&image.registry), Arc::clone(&report)).await {
         Err(missing) if !missing.is_full() => {
-            let fetched = fetch(inner, image, outside(credentials)?, report).await;
+            let fetched = fetch(inner, image, outside(credentials).await?, report).await;
             // A registry that never had the image says less than the cluster, which has it and cannot give it now.
             fetched.map_err(|error| if matches!(missing, ImageError::NotFound { .. }) { error } else { missing })
         }

@@ -42,7 +42,7 @@ pub use reclaim::Removed;
 /// How a store behaves.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoreConfig {
-    /// Registries, `host:port` exactly as references name them, that are spoken to over plain HTTP. All others get HTTPS.
+    /// Registries, `host:port` exactly as references name them, that are spoken to over plain HTTP. All others get HTTPS, but for one on loopback that lacks it.
     pub plain_http: Vec<String>,
     /// For each registry, further hosts (`host` or `host:port`) that its password may be sent to for a token.
     pub token_servers: BTreeMap<String, Vec<String>>,

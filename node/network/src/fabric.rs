@@ -76,6 +76,8 @@ pub enum Target {
     Overlay(Option<Ipv4Addr>),
     /// Over the link of that name to a container.
     Container(String),
+    /// It is this host.
+    Host,
     /// Not at all, and the sender is told.
     Unreachable,
 }

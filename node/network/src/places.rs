@@ -24,6 +24,10 @@ pub const NODE_MARK: u32 = 0xffff;
 pub const PUBLISHED_MARK: u32 = 0x1_0000;
 /// The number of the main routing table.
 pub const MAIN_TABLE: u32 = 254;
+/// Number of the loopback interface in every network namespace.
+pub(crate) const LOOPBACK: u32 = 1;
+/// The table of the addresses that are the host's own.
+pub const LOCAL_TABLE: u32 = 255;
 
 /// A hardware address.
 pub type Mac = [u8; 6];

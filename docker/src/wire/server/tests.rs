@@ -18,7 +18,9 @@ const PING: &[u8] = b"GET /ping HTTP/1.1\r\nHost: d\r\n\r\n";
 /// A client's end, and `gone` of each of its calls.
 fn connect() -> (UnixStream, mpsc::UnboundedReceiver<CancellationToken>) {
     let ((client, server), (calls, called)) = (UnixStream::pair().unwrap(), mpsc::unbounded_channel());
-    let hung_up = hung_up(watcher(&server).unwrap());
+    let hangups = Hangups::new().unwrap();
+    let hung_up = hangups.watch(&server).unwrap();
+    tokio::spawn(async move { hangups.tell().await });
     tokio::spawn(converse(server, hung_up, move |request, gone| {
         drop(calls.send(gone.clone()));
         let path = request.uri().path().to_owned();
@@ -66,6 +68,7 @@ async fn malformed_huge_and_half_sent_requests_get_a_400_and_the_door() {
         "GET /ping HTTP/1.1\r\nHost: d\r\n".to_owned(),
         format!("GET /{} HTTP/1.1\r\n\r\n", "x".repeat(70 << 10)),
         format!("GET /ping HTTP/1.1\r\nX: {}\r\n\r\n", "x".repeat(4 << 20)),
+        format!("GET /?{} HTTP/1.1\r\n\r\n", "\"".repeat(30 << 10)),
         "\r\n".repeat(1 << 20) + "G",
         post("Content-Length: -1\r\n\r\n"),
         post("Content-Length: 1\r\nContent-Length: 2\r\n\r\n{}"),

@@ -38,7 +38,7 @@ where
     S: Stream<Item = Result<Bytes, io::Error>> + Send + 'static,
     E: Display,
 {
-    let registry = Registry::new(inner, image.clone(), credentials)?.for_writing();
+    let registry = Registry::outside(inner, image.clone(), credentials).await?.for_writing();
     for (digest, size) in &outgoing.parts {
         let known = registry.call(|client| client.head(registry.url("blobs", digest))).await?;
         if known.status() == StatusCode::OK {

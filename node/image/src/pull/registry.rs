@@ -1,10 +1,11 @@
 //! Speaks the distribution protocol to one registry, for one image.
 //!
 //! It is careful with the password: it goes to the registry itself and to the token servers that are allowed for it, never to whatever
-//! host the registry names, never along a redirect, and never over plain HTTP unless the registry is listed for it. Answers are read
+//! host the registry names, never along a redirect, and never over plain HTTP unless the registry is listed for it or on loopback. Answers are read
 //! up to a limit. (The reasons why no library does this: docs/decisions, registry client.)
 
 use std::error::Error as _;
+use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -32,6 +33,8 @@ const REDIRECTS: usize = 5;
 const TOKEN_BYTES: u64 = 1 << 20;
 /// As much of an error's text as is shown.
 const ERROR_BYTES: usize = 300;
+/// What rustls calls an answer in plain HTTP.
+const NO_TLS: &str = "InvalidContentType";
 /// Token servers that are known to belong to a registry under another name.
 const TOKEN_SERVERS: [(&str, &str); 2] = [(DEFAULT_REGISTRY, "auth.docker.io"), ("registry.gitlab.com", "gitlab.com")];
 
@@ -106,12 +109,41 @@ fn follow(attempt: Attempt<'_>) -> reqwest::redirect::Action {
     attempt.follow()
 }
 
+async fn lacks_tls_on_loopback(client: &Client, registry: &str) -> bool {
+    let is_loopback =
+        |host: &str| host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|address: IpAddr| address.is_loopback());
+    let Some(url) = Url::parse(&format!("https://{registry}/v2/")).ok().filter(|url| url.host_str().is_some_and(is_loopback)) else {
+        return false;
+    };
+    client.head(url).send().await.is_err_and(|error| causes(error).contains(NO_TLS))
+}
+
+/// An error with all that led to it.
+fn causes(error: reqwest::Error) -> String {
+    let error = error.without_url();
+    std::iter::successors(error.source(), |cause| (*cause).source()).fold(error.to_string(), |reason, cause| format!("{reason}: {cause}"))
+}
+
 impl Registry {
+    /// One outside the cluster. On loopback it may lack TLS without being listed, as with docker: nobody is on the way.
+    ///
     /// # Errors
     /// When there can be no client.
-    pub(super) fn new(inner: &Inner, image: ImageRef, credentials: Option<Credentials>) -> Result<Self, ImageError> {
+    pub(super) async fn outside(inner: &Inner, image: ImageRef, credentials: Option<Credentials>) -> Result<Self, ImageError> {
+        let plain = inner.config.plain_http.contains(&image.registry) || lacks_tls_on_loopback(&client(inner)?, &image.registry).await;
+        Self::new(inner, image, credentials, plain)
+    }
+
+    /// That of this host, which needs no encryption and gets no login that is kept.
+    ///
+    /// # Errors
+    /// When there can be no client.
+    pub(super) fn own(inner: &Inner, image: ImageRef, credentials: Option<Credentials>) -> Result<Self, ImageError> {
+        Ok(Self { known: None, ..Self::new(inner, image, credentials, true)? })
+    }
+
+    fn new(inner: &Inner, image: ImageRef, credentials: Option<Credentials>, plain: bool) -> Result<Self, ImageError> {
         let (client, config) = (client(inner)?, &inner.config);
-        let plain = config.plain_http.contains(&image.registry);
         let host = if image.registry == DEFAULT_REGISTRY { "registry-1.docker.io" } else { image.registry.as_str() };
         let base = format!("{}://{host}", if plain { "http" } else { "https" });
         let known = TOKEN_SERVERS.iter().filter(|(registry, _)| *registry == image.registry).map(|(_, server)| (*server).to_owned());
@@ -121,11 +153,6 @@ impl Registry {
         let login = Mutex::new(Login::Anonymous);
         let known = inner.logins.get().cloned();
         Ok(Self { client, base, scope: "pull", mirrored: None, plain, trusted, image, credentials, known, patience, login })
-    }
-
-    /// The same without encryption: it is on this host, and needs no login.
-    pub(super) fn in_plain(self) -> Self {
-        Self { base: format!("http://{}", self.image.registry), plain: true, known: None, ..self }
     }
 
     /// The same for who wants to write there.
@@ -334,14 +361,8 @@ impl Registry {
 
     /// The connection failed, or broke.
     pub(super) fn broken(&self, error: reqwest::Error) -> ImageError {
-        let error = error.without_url();
-        let mut reason = error.to_string();
-        let mut cause = error.source();
-        while let Some(inner) = cause {
-            reason = format!("{reason}: {inner}");
-            cause = inner.source();
-        }
-        if reason.contains("InvalidContentType") {
+        let mut reason = causes(error);
+        if reason.contains(NO_TLS) {
             reason = "it does not speak TLS; if that is as it should be, allow it on each host: `cluster daemon --insecure-registry`, \
                 or insecure-registry in /etc/cluster/config.toml"
                 .to_owned();

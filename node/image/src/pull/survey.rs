@@ -23,7 +23,7 @@ pub struct Survey {
 /// See the module.
 pub(crate) async fn survey(inner: &Inner, image: &ImageRef, credentials: Option<Credentials>) -> Result<Survey, ImageError> {
     if let Some(near) = inner.own_registry.get().cloned() {
-        let own = Registry::new(inner, ImageRef { registry: near, ..image.clone() }, None)?.in_plain();
+        let own = Registry::own(inner, ImageRef { registry: near, ..image.clone() }, None)?;
         if image.is_own() {
             return ask(&own, image).await;
         }
@@ -31,7 +31,7 @@ pub(crate) async fn survey(inner: &Inner, image: &ImageRef, credentials: Option<
             return Ok(found);
         }
     }
-    ask(&Registry::new(inner, image.clone(), credentials)?, image).await
+    ask(&Registry::outside(inner, image.clone(), credentials).await?, image).await
 }
 
 async fn ask(registry: &Registry, image: &ImageRef) -> Result<Survey, ImageError> {

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use cluster_types::{OwnView, PeerView, Subnet, ViewItem, ViewItems};
 
 use super::{Device, Entry, Fabric, Policy, Target};
-use crate::places::{MAIN_TABLE, OVERHEAD, Places, node_mac};
+use crate::places::{LOCAL_TABLE, MAIN_TABLE, OVERHEAD, Places, node_mac};
 use crate::rules::desired::{own, ranges};
 
 /// How a host meets the others.
@@ -46,6 +46,12 @@ pub fn desired(places: &Places, view: &ViewItems, underlay: Option<&Underlay>, c
         }
     }
     Fabric { device, entries }
+}
+
+/// Docker's users find the host at the first address of a network that it has for itself. No link has that address: a route makes it the host's.
+pub(crate) fn gateway(network: &ViewItem) -> Option<Entry> {
+    let ViewItem::Network(network) = network else { return None };
+    Some(Entry::Route { table: LOCAL_TABLE, destination: host(network.subnet.address(1)?), target: Target::Host })
 }
 
 fn add_peer(entries: &mut BTreeSet<Entry>, places: &Places, own: &OwnView, ranges: &BTreeSet<Subnet>, peer: &PeerView) {

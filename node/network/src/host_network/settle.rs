@@ -75,7 +75,9 @@ impl HostNetwork {
             containers.extend(record.attachment.addresses.iter().map(|has| (has.address, self.link(record.index))));
         }
         let view = self.view();
-        desired(&self.shared.places, &view, state.underlay.as_ref().filter(|_| !local::is_alone(&view)), &containers)
+        let mut fabric = desired(&self.shared.places, &view, state.underlay.as_ref().filter(|_| !local::is_alone(&view)), &containers);
+        fabric.entries.extend(state.local.keys().filter_map(|key| desired::gateway(view.get(key)?)));
+        fabric
     }
 
     /// Writes the rules as one transaction, if they have to change.

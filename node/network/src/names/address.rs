@@ -6,9 +6,7 @@ use netlink_packet_route::address::AddressScope;
 use rtnetlink::Error;
 
 use crate::NetworkError;
-
-/// Number of the loopback interface in every network namespace.
-const LOOPBACK: u32 = 1;
+use crate::places::LOOPBACK;
 
 /// Sees to it that the loopback interface of this network namespace has an address.
 ///

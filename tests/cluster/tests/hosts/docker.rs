@@ -2,18 +2,40 @@
 
 use cluster_lab::{Answer, Lab};
 
+/// Tries a command until it succeeds, and prints what it prints then.
+pub(crate) const UNTIL: &str =
+    r#"until_() { for _ in $(seq 300); do said=$(eval "$1" 2>/dev/null) && echo "$said" && return; sleep 0.2; done; false; };"#;
+
+/// Runs a script whose `docker` talks to us, in a folder of the lab.
+pub(crate) fn script(lab: &Lab, host: &str, script: &str) -> Answer {
+    lab.shell(host, &format!("export DOCKER_HOST=unix:///run/cluster/docker.sock; cd '{}'; {UNTIL} {script}", lab.folder().display()))
+}
+
+/// What a script prints that has to succeed.
+pub(crate) fn must(lab: &Lab, host: &str, text: &str) -> String {
+    let answer = script(lab, host, text);
+    assert_eq!(answer.code, 0, "{text}: {answer:?}\n{}", lab.logs());
+    answer.out.trim().to_owned()
+}
+
 pub(crate) fn ask(lab: &Lab, host: &str, words: &str) -> Answer {
-    lab.shell(host, &format!("DOCKER_HOST=unix:///run/cluster/docker.sock timeout 300 docker {words}"))
+    script(lab, host, &format!("timeout 300 docker {words}"))
 }
 
 pub(crate) fn docker(lab: &Lab, host: &str, words: &str) -> String {
-    let answer = ask(lab, host, words);
-    assert_eq!(answer.code, 0, "docker {words}: {answer:?}");
-    answer.out.trim().to_owned()
+    must(lab, host, &format!("timeout 300 docker {words}"))
 }
 
 pub(crate) fn refusal(lab: &Lab, host: &str, words: &str) -> String {
     let answer = ask(lab, host, words);
     assert_ne!(answer.code, 0, "docker {words}: {answer:?}");
     answer.err
+}
+
+/// A lab whose first host has a daemon that is in no cluster.
+pub(crate) fn alone(hosts: &[&str]) -> Lab {
+    let mut lab = Lab::boot(hosts);
+    lab.start(hosts[0]);
+    lab.import(hosts[0]);
+    lab
 }

@@ -26,7 +26,7 @@ fn a_plain_container_finds_services_by_name_and_holds_its_network() {
     assert!(closed.contains("not manually attachable") && closed.contains("--attachable"), "{closed}");
     assert!(refusal(&lab, "w1", "run --rm --network nowhere web true").contains("network nowhere not found"));
 
-    docker(&lab, "w1", "run -d --name one --network open web");
+    docker(&lab, "w1", "run -d --name one --restart always --network open web");
     assert_eq!(docker(&lab, "w1", "inspect -f '{{.NetworkSettings.Networks.open.NetworkID}}' one"), id);
     assert_eq!(docker(&lab, "w1", "network inspect -f '{{.Id}} {{range .Containers}}{{.Name}}{{end}}' open"), format!("{id} one"));
     let vip = docker(&lab, "m1", "service inspect -f '{{(index .Endpoint.VirtualIPs 0).Addr}}' web");
@@ -43,6 +43,12 @@ fn a_plain_container_finds_services_by_name_and_holds_its_network() {
     lab.start("w1");
     assert_eq!(address(&lab, "one"), first);
     docker(&lab, "w1", "restart one");
+    reaches(&lab, "one", "web");
+    lab.power_off("w1");
+    lab.power_on("w1");
+    // A host of the lab comes back with another hardware address.
+    lab.shell("m1", "ip neighbour flush dev eth0");
+    lab.until("it runs again", || Some(address(&lab, "one")).filter(|address| !address.is_empty()));
     reaches(&lab, "one", "web");
     lab.start("m1");
 

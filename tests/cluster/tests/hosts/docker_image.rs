@@ -1,23 +1,8 @@
 //! Images and builds with the unmodified `docker` command.
 
-use cluster_lab::{Answer, Lab, container};
+use cluster_lab::{Lab, container};
 
-/// Runs a script that may call `docker`, in a folder of the lab.
-fn ask(lab: &Lab, host: &str, script: &str) -> Answer {
-    lab.shell(host, &format!("export DOCKER_HOST=unix:///run/cluster/docker.sock; cd '{}' && {script}", lab.folder().display()))
-}
-
-fn must(lab: &Lab, host: &str, script: &str) -> String {
-    let answer = ask(lab, host, script);
-    assert_eq!(answer.code, 0, "{script}: {}{}", answer.out, answer.err);
-    answer.out.trim().to_owned()
-}
-
-fn refusal(lab: &Lab, host: &str, script: &str) -> String {
-    let answer = ask(lab, host, script);
-    assert_ne!(answer.code, 0, "{script}: {}", answer.out);
-    answer.err
-}
+use crate::docker::{must, refusal, script};
 
 fn write(lab: &Lab, name: &str, text: &str) {
     let path = lab.folder().join(name);
@@ -39,16 +24,16 @@ fn what_docker_builds_on_one_host_is_the_same_image_on_all() {
     assert_eq!(must(&lab, "w1", "docker run --rm --entrypoint sh app:1 -c 'ls -A /app; cat /app/a'"), "a\none\ntwo");
 
     must(&lab, "m1", "docker create --name user app:1");
-    assert!(refusal(&lab, "m1", "docker rmi app:1").contains("must force"));
+    assert!(refusal(&lab, "m1", "rmi app:1").contains("must force"));
     must(&lab, "m1", "docker rm user && docker save -o named.tar app:1 && docker save -o nameless.tar $(cat id)");
     assert_eq!(must(&lab, "m1", "docker rmi app:1"), format!("Untagged: app:1\nDeleted: {id}"));
-    assert!(refusal(&lab, "w1", "docker image inspect app:1").contains("No such image: app:1"));
+    assert!(refusal(&lab, "w1", "image inspect app:1").contains("No such image: app:1"));
     assert_eq!(must(&lab, "m1", "docker load -i nameless.tar"), format!("Loaded image ID: {id}"));
     assert!(must(&lab, "m1", "docker image prune -f").contains(&id));
     assert_eq!(must(&lab, "m1", "docker load -i named.tar"), "Loaded image: app:1");
 
     write(&lab, "failing", "FROM web\nRUN exit 3\n");
-    assert_eq!(ask(&lab, "m1", "DOCKER_BUILDKIT=0 docker build - <failing").code, 3);
+    assert_eq!(script(&lab, "m1", "DOCKER_BUILDKIT=0 docker build - <failing").code, 3);
     // With buildx where it is installed, else the classic way again.
     must(&lab, "m1", "docker build -t app:2 --build-arg WORD=three app");
     assert_eq!(must(&lab, "m1", "docker run --rm --entrypoint sh app:2 -c 'ls -A /app; cat /app/a'"), "a\none\nthree");

@@ -1,67 +1,14 @@
-//! The unmodified `docker` command beside Debian's docker.io, and what plain containers have to live through.
+//! What plain containers have to live through.
 
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 
-use cluster_lab::{Answer, Lab, processes};
+use cluster_lab::{Lab, processes};
 
-const OURS: &str = "export DOCKER_HOST=unix:///run/cluster/docker.sock;";
-/// Tries a command until it succeeds, and prints what it prints then.
-const UNTIL: &str =
-    r#"until_() { for _ in $(seq 300); do said=$(eval "$1" 2>/dev/null) && echo "$said" && return; sleep 0.2; done; false; };"#;
-
-fn docker(lab: &Lab, line: &str) -> Answer {
-    lab.shell("m1", &format!("{OURS} {UNTIL} {line}"))
-}
+use crate::docker::{self, UNTIL, alone};
 
 fn must(lab: &Lab, line: &str) -> String {
-    let answer = docker(lab, line);
-    assert_eq!(answer.code, 0, "{line}: {answer:?}\n{}", lab.logs());
-    answer.out.trim().to_owned()
-}
-
-/// All that a line gave, without its ids.
-fn plainly(Answer { code, out, err }: Answer) -> String {
-    let said = format!("{out}{err}exit {code}");
-    let ids: Vec<&str> = said.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| [25, 64].contains(&word.len())).collect();
-    ids.iter().fold(said.clone(), |said, id| said.replace(id, "ID"))
-}
-
-/// A host with a daemon that is in no cluster.
-fn alone(hosts: &[&str]) -> Lab {
-    let mut lab = Lab::boot(hosts);
-    lab.start("m1");
-    lab.import("m1");
-    lab
-}
-
-/// Gives each line of a script to both, and fails with all that differ.
-fn compare(script: &str) -> Lab {
-    let lab = alone(&["m1", "d1"]);
-    lab.shell("d1", "dockerd --data-root /var/lib/cluster/docker --exec-root /run/docker >/run/dockerd.log 2>&1 </dev/null &");
-    lab.until("docker has the image", || (lab.shell("d1", &format!("docker load -i {}", lab.image().display())).code == 0).then_some(()));
-    let mut differences = Vec::new();
-    for line in script.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        let (line, meant) = line.split_once(" => ").map_or((line, None), |(line, meant)| (line, Some(meant.to_owned())));
-        let (ours, theirs) = (plainly(docker(&lab, line)), plainly(lab.shell("d1", &format!("{UNTIL} {line}"))));
-        if ours != *meant.as_ref().unwrap_or(&theirs) {
-            differences.push(format!("$ {line}\n--- ours\n{ours}\n--- docker's\n{theirs}"));
-        }
-    }
-    assert!(differences.is_empty(), "{}\n{}", differences.join("\n\n"), lab.logs());
-    lab
-}
-
-#[test]
-fn each_line_about_containers_gives_what_it_gives_with_docker() {
-    let lab = compare(include_str!("docker/containers.txt"));
-    let left = "cd /var/lib/cluster; find runtime/containers plain/containers volumes -mindepth 1 | grep .";
-    lab.until("nothing is left of them", || (lab.shell("m1", left).code != 0).then_some(()));
-}
-
-#[test]
-fn each_line_about_images_and_services_gives_what_it_gives_with_docker() {
-    compare(include_str!("docker/cluster.txt"));
+    docker::must(lab, "m1", line)
 }
 
 #[test]
@@ -160,4 +107,44 @@ fn who_goes_away_or_does_not_read_leaves_nothing_and_holds_nobody() {
     );
     must(&lab, "docker rm -f loud site && pkill -xf 'sleep 1003'");
     lab.until("no keeper is left", || (lab.shell("m1", "pgrep -x cluster-keep").code != 0).then_some(()));
+}
+
+#[test]
+fn a_full_disk_is_named_and_costs_nothing_that_was_there() {
+    let mut lab = Lab::boot(&["m1"]);
+    lab.shell("m1", "mount -t tmpfs -o size=64m tmpfs /var/lib/cluster");
+    lab.start("m1");
+    lab.import("m1");
+    must(
+        &lab,
+        "docker run -d --name site -v data:/data web && docker run -d --name old web && docker exec site sh -c 'echo kept >/data/f'",
+    );
+    must(&lab, "head -c 1000000 /dev/urandom >file && printf 'FROM web\\nCOPY file /\\n' >Dockerfile && docker cp file old:/first");
+    let fill = "dd if=/dev/zero bs=4k >>/var/lib/cluster/ballast";
+    lab.shell("m1", fill);
+    let writes = [
+        "docker create --name new web",
+        "docker volume create new",
+        "docker network create new",
+        "docker cp file site:/data/",
+        "docker rename site shop",
+        "docker commit old kept",
+        "tar -c file | docker import - flat",
+        "tar -c Dockerfile file | DOCKER_BUILDKIT=0 docker build -t built -",
+    ];
+    for line in writes {
+        let said = docker::script(&lab, "m1", line);
+        assert!(said.code != 0 && ["No space left", "disk is full"].iter().any(|words| said.err.contains(words)), "{line}: {said:?}");
+    }
+    let there = "docker ps -a --format {{.Names}}={{.State}}; docker volume ls -q; docker network ls -qf name=new; docker images --format {{.Repository}}";
+    assert_eq!(must(&lab, there), "old=running\nsite=running\ndata\nweb");
+    lab.kill_daemon("m1", "KILL");
+    lab.start("m1");
+    assert_eq!(must(&lab, there), "old=running\nsite=running\ndata\nweb");
+
+    // Who makes room must not need any.
+    lab.shell("m1", fill);
+    assert_eq!(must(&lab, "docker stop site && docker cp site:/data/f - | tar -xO"), "site\nkept");
+    must(&lab, "docker rm -f old && docker start site && rm /var/lib/cluster/ballast && docker run --name old web true");
+    writes.into_iter().for_each(|line| drop(must(&lab, line)));
 }

@@ -14,6 +14,7 @@ mod demo;
 mod docker;
 mod docker_access;
 mod docker_attach;
+mod docker_compared;
 mod docker_image;
 mod docker_plain;
 mod docker_swarm;

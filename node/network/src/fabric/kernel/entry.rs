@@ -12,7 +12,7 @@ use rtnetlink::{Error, Handle, RouteMessageBuilder};
 use super::{Link, PROTOCOL};
 use crate::NetworkError;
 use crate::fabric::{Entry, Operation, Policy, Target};
-use crate::places::{Mac, NODE_MARK, Places};
+use crate::places::{LOOPBACK, Mac, NODE_MARK, Places};
 use cluster_types::Subnet;
 
 /// Writes entries.
@@ -92,6 +92,9 @@ impl Writer<'_> {
         Ok(match target {
             Target::Overlay(None) => route.output_interface(self.device()?).scope(RouteScope::Link).build(),
             Target::Overlay(Some(via)) => route.output_interface(self.device()?).gateway(*via).onlink().build(),
+            Target::Host => {
+                route.kind(RouteType::Local).scope(RouteScope::Host).output_interface(LOOPBACK).priority(self.places.metric).build()
+            }
             Target::Unreachable => route.kind(RouteType::Unreachable).priority(self.places.metric).build(),
             Target::Container(name) => {
                 let link = self.links.get(name).ok_or("its link is missing").map_err(NetworkError::kernel("routing to a container"))?;

@@ -96,6 +96,7 @@ fn route(message: &RouteMessage, places: &Places, device: Option<u32>, names: &B
     let destination = Subnet::around(base, message.header.destination_prefix_length)?;
     let target = match message.header.kind {
         RouteType::Unreachable if metric == places.metric => Target::Unreachable,
+        RouteType::Local if metric == places.metric => Target::Host,
         RouteType::Unicast if oif.is_some() && oif == device => Target::Overlay(gateway),
         RouteType::Unicast => {
             let link = names.get(&oif?).filter(|name| name.starts_with(&places.links))?;

@@ -1,0 +1,65 @@
+//! Tells when a client has closed both sides of his socket.
+//!
+//! Clients close their sending side and read on, so the end of their bytes says nothing, and tokio does not tell the two apart. An epoll that is
+//! asked for no event reports hang-ups alone. One serves all clients of a socket, so each of them costs a single descriptor.
+
+use std::collections::HashMap;
+use std::io;
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd, OwnedFd};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use rustix::event::{Timespec, epoll};
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::sync::oneshot;
+
+/// The sockets that are watched, by numbers that are never given twice.
+pub(super) struct Hangups {
+    epoll: AsyncFd<OwnedFd>,
+    next: AtomicU64,
+    watched: Mutex<HashMap<u64, oneshot::Sender<()>>>,
+}
+
+/// Takes a number off the list when nobody waits for it. The kernel forgets a socket that is closed by itself.
+struct Watch(Arc<Hangups>, u64);
+
+impl Hangups {
+    pub(super) fn new() -> io::Result<Arc<Self>> {
+        let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
+        // SAFETY: an `OwnedFd` stays open, and is the same file, for as long as the `AsyncFd` holds it.
+        #[expect(unsafe_code, reason = "tokio asks for this promise in general; an owned descriptor keeps it")]
+        let epoll = unsafe { AsyncFd::register_with_interest(epoll, Interest::READABLE) }?;
+        Ok(Arc::new(Self { epoll, next: AtomicU64::default(), watched: Mutex::default() }))
+    }
+
+    /// What ends when the other side of a socket is gone, as long as [`Hangups::tell`] runs.
+    pub(super) fn watch(self: &Arc<Self>, socket: &dyn AsFd) -> io::Result<impl Future<Output = ()> + use<>> {
+        let (watch, (tell, told)) = (Watch(Arc::clone(self), self.next.fetch_add(1, Ordering::Relaxed)), oneshot::channel());
+        self.watched().insert(watch.1, tell);
+        epoll::add(&self.epoll, socket, epoll::EventData::new_u64(watch.1), epoll::EventFlags::ONESHOT)?;
+        Ok(async move { drop((told.await, watch)) })
+    }
+
+    /// Runs as long as tokio does.
+    pub(super) async fn tell(&self) {
+        while let Ok(mut ready) = self.epoll.readable().await {
+            let mut events = [MaybeUninit::uninit(); 64];
+            match epoll::wait(&self.epoll, &mut events, Some(&Timespec::default())) {
+                Ok(([], _)) | Err(_) => ready.clear_ready(),
+                Ok((events, _)) => events.iter().for_each(|event| drop(self.watched().remove(&{ event.data }.u64()))),
+            }
+        }
+    }
+
+    fn watched(&self) -> MutexGuard<'_, HashMap<u64, oneshot::Sender<()>>> {
+        self.watched.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.0.watched().remove(&self.1);
+    }
+}

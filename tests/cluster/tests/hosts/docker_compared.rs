@@ -1,0 +1,56 @@
+//! The same lines for us and for Debian's docker.io: those of the unmodified `docker` command, and the requests of other clients.
+
+use cluster_lab::{Answer, Lab};
+
+use crate::docker::{UNTIL, alone, script};
+
+/// Seconds for one line.
+const PATIENCE: u32 = 120;
+
+/// All that a line gave, without its ids.
+fn plainly(Answer { code, out, err }: Answer) -> String {
+    let said = format!("{out}{err}exit {code}");
+    let ids: Vec<&str> = said.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| [25, 64].contains(&word.len())).collect();
+    ids.iter().fold(said.clone(), |said, id| said.replace(id, "ID"))
+}
+
+/// Gives each line of a script to both, and fails with all that differ.
+fn compare(lines: &str) -> Lab {
+    let lab = alone(&["m1", "d1"]);
+    lab.shell("d1", "dockerd --data-root /var/lib/cluster/docker --exec-root /run/docker >/run/dockerd.log 2>&1 </dev/null &");
+    lab.until("docker has the image", || (lab.shell("d1", &format!("docker load -i {}", lab.image().display())).code == 0).then_some(()));
+    let (mut differences, file) = (Vec::new(), lab.folder().join("line"));
+    let run = format!("timeout {PATIENCE} sh {}", file.display());
+    for line in lines.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let (line, meant) = line.split_once(" => ").map_or((line, None), |(line, meant)| (line, Some(meant.replace("\\n", "\n"))));
+        assert!(std::fs::write(&file, format!("{UNTIL}\n{}{line}", include_str!("docker/words.sh"))).is_ok());
+        let (ours, theirs) = std::thread::scope(|scope| {
+            let theirs = scope.spawn(|| plainly(lab.shell("d1", &run)));
+            (plainly(script(&lab, "m1", &run)), theirs.join().unwrap_or_default())
+        });
+        // A line that is wrong, or hangs on both, shows nothing.
+        let is_void = ["/line: ", "jq: ", "exit 124"].iter().any(|word| ours.contains(word));
+        if is_void || ours != *meant.as_ref().unwrap_or(&theirs) {
+            differences.push(format!("$ {line}\n--- ours\n{ours}\n--- docker's\n{theirs}"));
+        }
+    }
+    assert!(differences.is_empty(), "{}\n{}", differences.join("\n\n"), lab.logs());
+    lab
+}
+
+#[test]
+fn each_line_about_containers_gives_what_it_gives_with_docker() {
+    let lab = compare(include_str!("docker/containers.txt"));
+    let left = "cd /var/lib/cluster; find runtime/containers plain/containers volumes -mindepth 1 | grep .";
+    lab.until("nothing is left of them", || (lab.shell("m1", left).code != 0).then_some(()));
+}
+
+#[test]
+fn each_line_about_images_and_services_gives_what_it_gives_with_docker() {
+    compare(include_str!("docker/cluster.txt"));
+}
+
+#[test]
+fn each_recorded_request_gets_what_it_gets_from_docker() {
+    compare(include_str!("docker/requests.txt"));
+}
