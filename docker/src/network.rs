@@ -45,10 +45,10 @@ async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
     reply::json(&Value::Array(all))
 }
 
-/// The cluster's, each with the plain containers of this host.
+/// The cluster's, each with the containers of this host.
 async fn overlays(engine: &Engine) -> Result<Vec<Value>, Fault> {
     let mut all = swarm::networks::list(engine).await?;
-    for here in own::borrowed(engine) {
+    for here in own::of_cluster(engine).await {
         match all.iter_mut().find(|network| network["Id"] == here["Id"]) {
             Some(network) => network["Containers"] = here["Containers"].clone(),
             None => all.push(here),

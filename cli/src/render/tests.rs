@@ -119,6 +119,7 @@ pub(crate) fn network(name: &str) -> NetworkView {
             },
             subnet: "10.210.0.0/20".parse().unwrap(),
             blocks: [(0, BlockOwner::Services), (1, BlockOwner::Node(node))].into(),
+            names: Default::default(),
         },
         used: 4,
         free: 4_092,

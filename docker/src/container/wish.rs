@@ -41,7 +41,7 @@ pub(super) fn read(body: &Value, name: &str, image: &Image) -> Result<Asked, Fau
         ..Wish::default()
     };
     host.apply(&mut wish, &mut warnings)?;
-    mounts::add(&host, &mut wish)?;
+    mounts::add(&host, &mut wish, &mut warnings)?;
     go::read::<Resources>(given)?.apply(&mut wish)?;
     wish.given = json!({ "Config": config, "HostConfig": given });
     Ok(Asked { wish, host, warnings })

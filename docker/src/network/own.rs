@@ -1,6 +1,6 @@
 //! The networks of this host, read from and written as docker's.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -106,17 +106,20 @@ pub(super) fn all(engine: &Engine) -> Vec<Value> {
     plain.networks().iter().map(|network| shown(network, &containers)).chain(others).collect()
 }
 
-/// Those of the cluster in which this host has plain containers, with what it knows of them.
-pub(super) fn borrowed(engine: &Engine) -> Vec<Value> {
+/// Those of the cluster in which this host has containers, with what it knows of them.
+pub(super) async fn of_cluster(engine: &Engine) -> Vec<Value> {
     let Ok(plain) = engine.plain() else { return Vec::new() };
-    let (networks, containers) = (plain.borrowed(), plain.containers());
+    let (borrowed, containers, own) = (plain.borrowed(), plain.list().await, plain.networks());
+    let used = containers.iter().flat_map(|container| &container.state.addresses).map(|has| has.network);
+    let ids: BTreeSet<NetworkId> = used.filter(|id| own.iter().all(|own| own.key != *id)).chain(borrowed.iter().map(|it| it.id)).collect();
     let one = |view: NetworkView| {
         let network =
             Network { key: view.id, created_ns: 0, subnet: Some(view.subnet), is_internal: view.internal, ..Network::named(&view.name) };
-        let other = json!({ "Id": view.id.to_string(), "Scope": NETWORK_SCOPE, "Driver": NETWORK_DRIVER, "Attachable": true });
+        let other =
+            json!({ "Id": view.id.to_string(), "Scope": NETWORK_SCOPE, "Driver": NETWORK_DRIVER, "Attachable": !view.lent.is_empty() });
         go::overlaid(shown(&network, &containers), &other)
     };
-    networks.into_iter().map(one).collect()
+    ids.into_iter().filter_map(|id| plain.cluster_network(id)).map(one).collect()
 }
 
 /// `host` or `none`.

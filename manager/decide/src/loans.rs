@@ -1,11 +1,14 @@
-//! Lends nodes blocks of attachable networks, and takes them back (decision 32). Called by the dispatcher for the node that asks, which is not trusted.
+//! Lends nodes blocks of attachable networks, takes them back, and takes in the names there (decision 32). Called by the dispatcher for the node that asks, which is not trusted.
 //!
-//! What a node does with a block is not known here. Those of a node that is gone are released by allocate.
+//! What else a node does with a block is not known here. Those of a node that is gone are released by allocate.
 
 use cluster_state::View;
-use cluster_types::{BlockOwner, Change, Network, NetworkStep, NodeId};
+use cluster_types::{BlockOwner, Change, LentNames, Network, NetworkId, NetworkStep, NodeId, tellable_names};
 
 use crate::allocate::pools::Pools;
+
+/// Lent addresses with names that one network has at most: each host in it is sent all of them when one changes.
+const NAMED: usize = 1_024;
 
 /// Why nothing is lent. Clients of docker know the first words of each.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -51,6 +54,20 @@ pub fn take_back(view: &View, node: NodeId, loans: &[u64]) -> Vec<Change> {
     let all = view.networks().flat_map(|network| network.loans().map(|(_, to, loan)| (network.id, to, loan)));
     let meant = all.filter(|(_, to, loan)| *to == node && loans.contains(loan));
     meant.map(|(network, _, loan)| Change::Network(network, NetworkStep::TakeBack(node, loan))).collect()
+}
+
+/// The change that makes these the names in a node's blocks of a network; none when they are.
+pub fn take_names(view: &View, node: NodeId, network: NetworkId, told: &LentNames) -> Result<Option<Change>, Refusal> {
+    let network = view.network(network).ok_or_else(|| Refusal::Unknown(network.to_string()))?;
+    let own = |names: &LentNames| -> LentNames {
+        let own = names.iter().filter(|(address, _)| network.borrower(**address) == Some(node));
+        own.map(|(address, names)| (*address, tellable_names(names))).filter(|(_, names)| !names.is_empty()).collect()
+    };
+    let (old, new) = (own(&network.names), own(told));
+    if network.names.len() - old.len() + new.len() > NAMED {
+        return Err(Refusal::Spent(format!("network {} has the names of {NAMED} plain containers already", network.spec.name)));
+    }
+    Ok((old != new).then_some(Change::Network(network.id, NetworkStep::Names(node, new))))
 }
 
 fn named<'v>(view: &'v View, reference: &str) -> Option<&'v Network> {

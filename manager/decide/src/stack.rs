@@ -214,7 +214,14 @@ impl Draft<'_> {
         match network::subnet(&view, spec) {
             Ok(subnet) => {
                 let id = self.ids.next_id();
-                let network = Network { meta: Meta::default(), id, spec: spec.clone(), subnet, blocks: Default::default() };
+                let network = Network {
+                    meta: Meta::default(),
+                    id,
+                    spec: spec.clone(),
+                    subnet,
+                    blocks: Default::default(),
+                    names: Default::default(),
+                };
                 self.push(Change::Create(Object::Network(Arc::new(network))), spec.name.clone(), Deed::Create);
             }
             Err(problem) => drop(self.sound(&spec.name, vec![problem])),

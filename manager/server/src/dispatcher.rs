@@ -93,6 +93,12 @@ impl Dispatcher for DispatcherService {
         loans::take_back(&self.core, node, &request.get_ref().loans).await?;
         Ok(Response::new(pb::GiveBackResponse {}))
     }
+
+    async fn tell_names(&self, request: Request<pb::TellNamesRequest>) -> Result<Response<pb::TellNamesResponse>, Status> {
+        let node = Caller::of(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node has borrowed"))?;
+        loans::take_names(&self.core, node, request.into_inner()).await?;
+        Ok(Response::new(pb::TellNamesResponse {}))
+    }
 }
 
 /// What the connection says of a node that comes.

@@ -141,7 +141,7 @@ impl State {
             }
             Object::Network(network) => {
                 self.check_new_network(network)?;
-                self.networks.create(stamp, Network { blocks: std::collections::BTreeMap::new(), ..Network::clone(network) })
+                self.networks.create(stamp, Network { blocks: Default::default(), names: Default::default(), ..Network::clone(network) })
             }
             Object::Named(named) => {
                 self.named.check_name(named, &named.name)?;

@@ -165,6 +165,8 @@ impl State {
     /// No task or service has an address of a block that is lent, and no node has borrowed more than it may.
     fn check_loans(&self, problems: &mut Vec<String>) {
         for network in self.networks.rows() {
+            let strays = network.names.keys().filter(|address| network.borrower(**address).is_none());
+            problems.extend(strays.map(|address| format!("{address} has names, though its block is not lent")));
             for (number, node, _) in network.loans() {
                 let used = network.block(number).and_then(|block| self.addresses.within(block).next());
                 problems.extend(used.map(|(address, _)| format!("{address} is given, though its block is lent")));

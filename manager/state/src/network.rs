@@ -141,7 +141,7 @@ impl State {
                 Err(Rejection::Missing(ObjectKey::Node(*node)))
             }
             NetworkStep::Claim(_, owner @ BlockOwner::Lent { node, .. }) => check_loan(network, *node, *owner),
-            NetworkStep::Claim(..) | NetworkStep::TakeBack(..) => Ok(()),
+            NetworkStep::Claim(..) | NetworkStep::TakeBack(..) | NetworkStep::Names(..) => Ok(()),
             NetworkStep::Release(number) if network.loans().any(|(lent, node, _)| lent == *number && self.nodes.get(node).is_some()) => {
                 refuse(key, format!("block {number} is lent"))
             }

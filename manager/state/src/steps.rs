@@ -93,7 +93,14 @@ pub(crate) fn step_network(network: &mut Network, step: &NetworkStep) -> Result<
             network.blocks.remove(number);
         }
         NetworkStep::TakeBack(node, loan) => network.blocks.retain(|_, owner| *owner != BlockOwner::Lent { node: *node, loan: *loan }),
+        NetworkStep::Names(node, names) => {
+            let others = network.names.iter().filter(|(address, _)| network.borrower(**address) != Some(*node));
+            let own = names.iter().filter(|(address, _)| network.borrower(**address) == Some(*node));
+            network.names = others.chain(own).map(|(address, names)| (*address, names.clone())).collect();
+        }
     }
+    // Names go with their block.
+    network.names = std::mem::take(&mut network.names).into_iter().filter(|(address, _)| network.borrower(*address).is_some()).collect();
     Ok(())
 }
 

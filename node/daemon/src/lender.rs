@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use cluster_api::pb::dispatcher_client::DispatcherClient;
 use cluster_api::{ApiError, Credentials, Kind, pb};
 use cluster_plain::{Lender, PlainError};
+use cluster_types::{LentNames, NetworkId};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio_util::task::AbortOnDropHandle;
@@ -49,6 +50,17 @@ impl Lender for Managers {
                 async move { DispatcherClient::new(channel).give_back(request).await }.boxed()
             });
             taken.await.map(drop).map_err(|error| PlainError::Failed(error.message))
+        })
+    }
+
+    fn tell_names<'a>(&'a self, network: NetworkId, names: &'a LentNames) -> BoxFuture<'a, Result<(), PlainError>> {
+        Box::pin(async move {
+            let Some((managers, credentials)) = self.now().await else { return Ok(()) };
+            let told = managers::ask(&managers, &credentials, |channel| {
+                let request = pb::TellNamesRequest { network: network.to_string(), names: names.iter().map(Into::into).collect() };
+                async move { DispatcherClient::new(channel).tell_names(request).await }.boxed()
+            });
+            told.await.map(drop).map_err(|error| PlainError::Failed(error.message))
         })
     }
 }

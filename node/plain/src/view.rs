@@ -1,11 +1,12 @@
 //! What the data path is told of this host's own networks: their subnets, and each container that has an address as a service of one task. Pure.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use cluster_types::{
-    Delivered as _, EndpointAffinity, EndpointMode, EndpointView, NetworkId, NetworkView, ServiceId, ServiceNetworkView, ServiceView,
-    ViewItem, ViewItems,
+    Delivered as _, EndpointAffinity, EndpointMode, EndpointView, LentNames, NetworkId, NetworkView, ServiceId, ServiceNetworkView,
+    ServiceView, ViewItem, ViewItems, tellable_names,
 };
 
 use crate::{BRIDGE, Container, Endpoint, Network};
@@ -17,11 +18,22 @@ type Links<'a> = BTreeMap<(NetworkId, &'a str), Vec<String>>;
 pub(crate) fn items<'a>(networks: impl Iterator<Item = &'a Network>, containers: &[Arc<Container>]) -> ViewItems {
     let networks = networks.filter_map(|network| {
         let (id, name, internal) = (network.key, network.name.clone(), network.is_internal);
-        Some(ViewItem::Network(NetworkView { id, name, subnet: network.subnet?, internal, lent: Vec::new() }))
+        Some(ViewItem::Network(NetworkView { id, name, subnet: network.subnet?, internal, lent: Vec::new(), names: Default::default() }))
     });
     let links = links(containers);
     let names = containers.iter().filter_map(|container| service(container, &links));
     networks.chain(names).map(|item| (item.key(), Arc::new(item))).collect()
+}
+
+/// The names in this host's blocks of a network of the cluster, if the managers have others.
+pub(crate) fn untold(view: &ViewItems, network: &NetworkView) -> Option<LentNames> {
+    let is_own = |address: &Ipv4Addr| network.lent.iter().any(|(_, block)| block.contains(*address));
+    let services = view.values().filter_map(|item| if let ViewItem::Service(service) = &**item { Some(service) } else { None });
+    let parts = services.flat_map(|service| &service.networks).filter(|part| part.network == network.id);
+    let endpoints = parts.flat_map(|part| part.endpoints.iter().filter(|it| is_own(&it.address)).map(move |it| (it, &part.aliases)));
+    let named = endpoints.map(|(endpoint, aliases)| (endpoint.address, tellable_names([&endpoint.hostname].into_iter().chain(aliases))));
+    let names: LentNames = named.filter(|(_, names)| !names.is_empty()).collect();
+    names.iter().ne(network.names.iter().filter(|(address, _)| is_own(address))).then_some(names)
 }
 
 fn links(containers: &[Arc<Container>]) -> Links<'_> {

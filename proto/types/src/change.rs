@@ -163,6 +163,8 @@ pub enum NetworkStep {
     Release(u32),
     /// A node gives back the block of a loan. Nothing happens when it has no such loan.
     TakeBack(NodeId, u64),
+    /// A node says all the names in the blocks that it has borrowed. Those of other addresses are passed over.
+    Names(NodeId, crate::LentNames),
 }
 
 /// A change of one part of a named object.

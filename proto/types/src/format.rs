@@ -42,8 +42,10 @@ impl Format {
     pub const ROUTES: Self = Self(12);
     /// Blocks of networks that are lent to nodes.
     pub const LOANS: Self = Self(13);
+    /// Names in such blocks.
+    pub const LENT_NAMES: Self = Self(14);
     /// What this build knows.
-    pub const NEWEST: Self = Self::LOANS;
+    pub const NEWEST: Self = Self::LENT_NAMES;
 
     /// Whether all builds know it.
     #[must_use]
@@ -68,6 +70,7 @@ impl Change {
             Self::Service(_, ServiceStep::Judge { .. }) => Format::ROUTES,
             Self::Network(_, NetworkStep::Claim(_, owner)) if owner.is_lent() => Format::LOANS,
             Self::Network(_, NetworkStep::TakeBack(..)) => Format::LOANS,
+            Self::Network(_, NetworkStep::Names(..)) => Format::LENT_NAMES,
             Self::Remove { .. } | Self::Task(..) | Self::Node(..) | Self::Service(..) | Self::Network(..) => Format::FIRST,
         }
     }
@@ -91,7 +94,11 @@ impl Network {
     /// What a node must know to read it.
     #[must_use]
     pub fn format(&self) -> Format {
-        if self.loans().next().is_some() { Format::LOANS } else { Format::FIRST }
+        match (self.names.is_empty(), self.loans().next()) {
+            (false, _) => Format::LENT_NAMES,
+            (true, Some(_)) => Format::LOANS,
+            (true, None) => Format::FIRST,
+        }
     }
 }
 

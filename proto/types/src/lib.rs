@@ -71,8 +71,8 @@ pub use logging::{LogDriver, Logging};
 pub use manifest::{Blob, Login, Manifest, REGISTRY_PORT, Tag, copies, homes, is_home};
 pub use named::{Content, Named, NamedKind};
 pub use network::{
-    BlockOwner, DEFAULT_NETWORK, DEFAULT_NETWORK_NAME, Endpoint, EndpointAffinity, EndpointMode, EndpointSpec, NamedAttachment, Network,
-    NetworkAttachment, NetworkPool, NetworkSpec, NodeNetwork, TaskAddress,
+    BlockOwner, DEFAULT_NETWORK, DEFAULT_NETWORK_NAME, Endpoint, EndpointAffinity, EndpointMode, EndpointSpec, LentNames, NamedAttachment,
+    Network, NetworkAttachment, NetworkPool, NetworkSpec, NodeNetwork, TaskAddress, tellable_names,
 };
 pub use network_view::{
     Canary, EndpointView, NetworkView, OwnView, PeerView, Replica, RoutesView, RoutingView, ServiceNetworkView, ServiceView, ViewItem,

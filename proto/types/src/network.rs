@@ -18,6 +18,11 @@ pub const DEFAULT_NETWORK: NetworkId = NetworkId::from_bits(1);
 pub const DEFAULT_NETWORK_NAME: &str = "default";
 /// Blocks of one network that a node may have borrowed at most.
 const LOANS: u64 = 4;
+/// Names of one lent address at most.
+const LENT_NAMES: usize = 8;
+
+/// The names of containers of no service, by their addresses in blocks that are lent.
+pub type LentNames = BTreeMap<Ipv4Addr, Vec<String>>;
 
 /// What users want of a network.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -49,6 +54,9 @@ pub struct Network {
     pub subnet: Subnet,
     /// Who has which block, by the block's number. Written by allocate, and for nodes that borrow.
     pub blocks: BTreeMap<u32, BlockOwner>,
+    /// Written by each node that has borrowed, for its own blocks.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub names: LentNames,
 }
 
 /// Whose a block of a network is.
@@ -105,6 +113,12 @@ impl Network {
         self.loans().filter(|(_, to, _)| *to == node).count() as u64
     }
 
+    /// The node that has borrowed the block of an address.
+    #[must_use]
+    pub fn borrower(&self, address: Ipv4Addr) -> Option<NodeId> {
+        self.blocks.get(&self.block_of(address)?).filter(|owner| owner.is_lent())?.node()
+    }
+
     /// Prefix of its blocks: half of the subnet's host bits, at most 64 addresses each.
     #[must_use]
     pub fn block_prefix(&self) -> u8 {
@@ -128,6 +142,13 @@ impl Network {
     pub fn block_of(&self, address: Ipv4Addr) -> Option<u32> {
         u32::try_from(self.subnet.index(address)? >> (32 - u32::from(self.block_prefix()))).ok()
     }
+}
+
+/// Those of a container's names that other hosts may learn: a few, and none with a dot. A node that was taken over could else answer for a name of the world.
+pub fn tellable_names<'a>(names: impl IntoIterator<Item = &'a String>) -> Vec<String> {
+    let is_label =
+        |name: &&String| (1..=63).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    names.into_iter().filter(is_label).take(LENT_NAMES).cloned().collect()
 }
 
 /// Prefix of the blocks that a subnet is cut into.

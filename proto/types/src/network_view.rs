@@ -81,6 +81,9 @@ pub struct NetworkView {
     /// The blocks of it that are lent to this node, by their loans.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lent: Vec<(u64, Subnet)>,
+    /// The names in the blocks that any node has borrowed.
+    #[serde(default, skip_serializing_if = "crate::LentNames::is_empty")]
+    pub names: crate::LentNames,
 }
 
 /// A service.

@@ -13,6 +13,8 @@ use crate::wire::Fault;
 
 /// Modes of a bind that ask for what is so anyway, or for labels of SELinux, which holds no container here.
 const USUAL: [&str; 9] = ["", "rw", "z", "Z", "private", "rprivate", "consistent", "cached", "delegated"];
+/// Modes that get a warning. Monitors ask for them, and do their work without.
+const FOLLOWING: [&str; 2] = ["slave", "rslave"];
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -48,7 +50,13 @@ struct Driver {
 }
 
 /// Those that the request names.
-pub(super) fn add(host: &Host, wish: &mut Wish) -> Result<(), Fault> {
+pub(super) fn add(host: &Host, wish: &mut Wish, warnings: &mut Vec<String>) -> Result<(), Fault> {
+    let modes = host.binds.iter().filter_map(|text| text.split(':').nth(2)).flat_map(|modes| modes.split(','));
+    let following =
+        modes.chain(host.mounts.iter().map(|given| given.bind_options.propagation.as_str())).find(|mode| FOLLOWING.contains(mode));
+    warnings.extend(
+        following.map(|mode| format!("{mode} has no effect here: the container does not see what the host mounts after its start.")),
+    );
     for text in &host.binds {
         put(wish, bind(text)?, false)?;
     }
@@ -109,10 +117,8 @@ fn bind(text: &str) -> Result<Mount, Fault> {
 
 fn usual(mode: &str) -> Result<(), Fault> {
     match mode {
-        _ if USUAL.contains(&mode) => Ok(()),
-        "shared" | "rshared" | "slave" | "rslave" => {
-            Err(Fault::refused(format!("mounts are not passed on between a host and a container: leave `{mode}` out")))
-        }
+        _ if USUAL.contains(&mode) || FOLLOWING.contains(&mode) => Ok(()),
+        "shared" | "rshared" => Err(Fault::refused(format!("mounts are not passed on between a host and a container: leave `{mode}` out"))),
         _ => Err(Fault::bad(format!("invalid mode: {mode}"))),
     }
 }

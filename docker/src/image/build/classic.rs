@@ -67,7 +67,8 @@ fn is_given(call: &Call, key: &str) -> bool {
 }
 
 fn order(call: &Call) -> Result<pb::BuildOrder, Fault> {
-    if call.text("version") == "2" {
+    // Who asks for BuildKit and sends his files along, as dockerode does, is served like the others.
+    if call.text("remote") == "client-session" {
         return Err(lacking("BuildKit for clients without buildx", "install buildx, or build with DOCKER_BUILDKIT=0"));
     }
     if let Some((_, what, instead)) = REFUSED.iter().find(|(key, ..)| is_given(call, key)) {

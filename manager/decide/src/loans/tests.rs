@@ -103,3 +103,27 @@ fn a_borrower_sees_the_network_and_its_services_and_is_routed_to() {
     assert!(own.contains_key(&ViewKey::Service(service_id(1))) && !other.contains_key(&ViewKey::Network(net())));
     assert!(matches!(&*other[&ViewKey::Peer(node_id(2))], ViewItem::Peer(peer) if peer.blocks == [block]));
 }
+
+#[test]
+fn a_node_names_its_own_addresses_alone_and_the_names_go_with_the_block() {
+    let mut bed = bed(3, "10.1.0.0/24");
+    borrow(&mut bed, 1, 1).unwrap();
+    borrow(&mut bed, 2, 1).unwrap();
+    let names = |list: &[(u8, &str)]| -> LentNames {
+        list.iter().map(|(last, names)| ([10, 1, 0, *last].into(), names.split(' ').map(str::to_owned).collect())).collect()
+    };
+    let tell = |bed: &Testbed, node, list: &[(u8, &str)]| take_names(&bed.view(), node_id(node), net(), &names(list)).unwrap();
+    let has = |bed: &Testbed| bed.view().network(net()).unwrap().names.clone();
+    bed.apply(tell(&bed, 1, &[(1, "db")]).into_iter().collect());
+    let (from, greedy) = (bed.events.len(), [(1, "mine"), (17, "cache bank.example"), (18, "a.b"), (99, "free")]);
+    bed.apply(tell(&bed, 2, &greedy).into_iter().collect());
+    assert_eq!((has(&bed), bed.view().format()), (names(&[(1, "db"), (17, "cache")]), Format::LENT_NAMES));
+    assert_eq!((tell(&bed, 2, &greedy), tell(&bed, 3, &greedy)), (None, None));
+    let told = [1, 2, 3].map(|node| concerns(&bed.events[from], &bed.view()).includes(node_id(node)));
+    assert_eq!(told, [true, true, false]);
+
+    bed.apply(take_back(&bed.view(), node_id(1), &[1]));
+    assert_eq!(has(&bed), names(&[(17, "cache")]));
+    bed.apply(tell(&bed, 2, &[]).into_iter().collect());
+    assert_eq!((has(&bed), bed.view().format()), (names(&[]), Format::LOANS));
+}

@@ -62,7 +62,7 @@ pub fn concerns(event: &Event, view: &View) -> Concerned {
             }
         }
         Object::Node(_) => of_node(view, before.and_then(Object::node), after.and_then(Object::node)),
-        Object::Network(_) => of_network(before.and_then(Object::network), after.and_then(Object::network)),
+        Object::Network(_) => of_network(view, before.and_then(Object::network), after.and_then(Object::network)),
         Object::Service(_) => of_service(view, before.and_then(Object::service), after.and_then(Object::service)),
         Object::Task(_) if bug!(ViewForgotten) => Concerned::nobody(),
         Object::Task(_) => of_task(view, before.and_then(Object::task), after.and_then(Object::task)),
@@ -82,13 +82,17 @@ fn of_node(view: &View, before: Option<&Node>, after: Option<&Node>) -> Concerne
     tasks.fold(Concerned::nobody(), |concerned, task| concerned.and(senders(view, task)))
 }
 
-/// Every node knows which blocks the others have. The name and the subnet never change.
-fn of_network(before: Option<&Network>, after: Option<&Network>) -> Concerned {
+/// Every node knows which blocks the others have, and those in it the names there. Its own name and the subnet never change.
+fn of_network(view: &View, before: Option<&Network>, after: Option<&Network>) -> Concerned {
     let of_nodes = |network: &Network| {
         let blocks = network.blocks.iter().filter(|(_, owner)| owner.node().is_some());
         blocks.map(|(number, owner)| (*number, *owner)).collect::<Vec<_>>()
     };
-    if before.map(of_nodes).unwrap_or_default() == after.map(of_nodes).unwrap_or_default() { Concerned::nobody() } else { Concerned::All }
+    if before.map(of_nodes).unwrap_or_default() != after.map(of_nodes).unwrap_or_default() {
+        return Concerned::All;
+    }
+    let renamed = before.zip(after).filter(|(before, after)| before.names != after.names);
+    Concerned::Nodes(renamed.into_iter().flat_map(|(_, network)| members(view, network.id)).collect())
 }
 
 fn of_service(view: &View, before: Option<&Service>, after: Option<&Service>) -> Concerned {

@@ -167,7 +167,7 @@ fn own(view: &View, node: NodeId) -> Option<OwnView> {
 /// A network as a node sees it that has borrowed nothing.
 fn seen(network: &Network) -> NetworkView {
     let (name, internal) = (network.spec.name.clone(), network.spec.internal);
-    NetworkView { id: network.id, name, subnet: network.subnet, internal, lent: Vec::new() }
+    NetworkView { id: network.id, name, subnet: network.subnet, internal, lent: Vec::new(), names: network.names.clone() }
 }
 
 fn borrowed(view: &View) -> Borrowed {

@@ -43,7 +43,14 @@ async fn create_once(core: &Core, key: Key, id: NetworkId, spec: &NetworkSpec) -
     }
     free(&view, &spec.name)?;
     let subnet = network::subnet(&view, spec).map_err(|problem| ApiError::invalid(vec![field(problem)]))?;
-    let network = Network { meta: Meta::default(), id, spec: spec.clone(), subnet, blocks: std::collections::BTreeMap::new() };
+    let network = Network {
+        meta: Meta::default(),
+        id,
+        spec: spec.clone(),
+        subnet,
+        blocks: std::collections::BTreeMap::new(),
+        names: std::collections::BTreeMap::new(),
+    };
     let view = core.propose(key, vec![Change::Create(Object::Network(Arc::new(network)))]).await?;
     let made = view.network(id).ok_or_else(|| ApiError::not_found("network", &id.to_string()))?;
     Ok(pb::CreateNetworkResponse { network: Some(message(&view, made)) })

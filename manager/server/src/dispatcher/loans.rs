@@ -1,4 +1,4 @@
-//! A node borrows blocks of networks for itself, and gives them back. Both may be asked twice: a loan has the number that the node gave it.
+//! A node borrows blocks of networks for itself, says the names there, and gives them back. Each may be asked twice: a loan has the number that the node gave it.
 
 use cluster_api::convert::FieldError;
 use cluster_api::pb;
@@ -40,6 +40,16 @@ pub(super) async fn take_back(core: &Core, node: NodeId, named: &[u64]) -> Resul
     }
     let changes = loans::take_back(&*core.read_current().await?, node, named);
     if changes.is_empty() { Ok(()) } else { core.propose(Key::random(), changes).await.map(drop) }
+}
+
+/// Takes in the names in the calling node's blocks of a network.
+pub(super) async fn take_names(core: &Core, node: NodeId, request: pb::TellNamesRequest) -> Result<(), ApiError> {
+    let invalid = |error| ApiError::invalid(vec![error]);
+    let network = request.network.parse().map_err(|_| invalid(FieldError::new("network", "is no id")))?;
+    let names = request.names.into_iter().map(pb::LentAddress::read).collect::<Result<_, _>>().map_err(invalid)?;
+    let change = loans::take_names(&*core.read_current().await?, node, network, &names).map_err(|refusal| refused(&refusal))?;
+    let Some(change) = change else { return Ok(()) };
+    core.propose(Key::random(), vec![change]).await.map(drop)
 }
 
 fn refused(refusal: &Refusal) -> ApiError {

@@ -123,6 +123,10 @@ fn any_network_step() -> impl Strategy<Value = NetworkStep> {
     prop_oneof![
         1 => (0..5_u32, loan()).prop_map(|(number, (node, loan))| NetworkStep::Claim(number, BlockOwner::Lent { node, loan })),
         1 => loan().prop_map(|(node, loan)| NetworkStep::TakeBack(node, loan)),
+        1 => loan().prop_map(|(node, loan)| {
+            let all = (0..4).filter_map(|number| network(number, 28).block(0)?.address(loan));
+            NetworkStep::Names(node, all.map(|address| (address, vec!["db".to_owned()])).collect())
+        }),
         2 => (0..5_u32, owner).prop_map(|(number, owner)| NetworkStep::Claim(number, owner)),
         1 => (0..5_u32).prop_map(NetworkStep::Release),
     ]

@@ -35,7 +35,14 @@ pub(super) fn network(number: u128, prefix: u8) -> Arc<Network> {
     let base = Ipv4Addr::from(0x0A00_0000 + u32::try_from(number % 8 * 16).unwrap());
     let spec = NetworkSpec { name: format!("net{}", number % 5), ..NetworkSpec::default() };
     let subnet = Subnet::around(base, prefix).unwrap();
-    Arc::new(Network { meta: Meta::default(), id: NetworkId::from_bits(number), spec, subnet, blocks: BTreeMap::new() })
+    Arc::new(Network {
+        meta: Meta::default(),
+        id: NetworkId::from_bits(number),
+        spec,
+        subnet,
+        blocks: BTreeMap::new(),
+        names: BTreeMap::new(),
+    })
 }
 
 pub(super) fn token(number: u128, name: &str, expires: u64) -> Arc<Named> {

@@ -49,6 +49,7 @@ impl Lab {
             subnet: "10.200.0.0/20".parse().unwrap(),
             internal: false,
             lent: Vec::new(),
+            names: Default::default(),
         };
         let put = vec![Arc::new(ViewItem::Network(network))];
         self.views.take(7, Version(version), &Delivery { put, ..Delivery::default() });

@@ -5,7 +5,7 @@
 //! up to a limit. (The reasons why no library does this: docs/decisions, registry client.)
 
 use std::error::Error as _;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -33,8 +33,8 @@ const REDIRECTS: usize = 5;
 const TOKEN_BYTES: u64 = 1 << 20;
 /// As much of an error's text as is shown.
 const ERROR_BYTES: usize = 300;
-/// What rustls calls an answer in plain HTTP.
-const NO_TLS: &str = "InvalidContentType";
+/// What rustls says of a server that answers in plain HTTP, and of one that hangs up.
+const NO_TLS: [&str; 2] = ["InvalidContentType", "tls handshake eof"];
 /// Token servers that are known to belong to a registry under another name.
 const TOKEN_SERVERS: [(&str, &str); 2] = [(DEFAULT_REGISTRY, "auth.docker.io"), ("registry.gitlab.com", "gitlab.com")];
 
@@ -93,6 +93,8 @@ fn client(inner: &Inner) -> Result<Client, ImageError> {
     }
     let builder = Client::builder().user_agent(concat!("cluster/", env!("CARGO_PKG_VERSION")));
     let builder = builder.connect_timeout(CONNECT).read_timeout(SILENCE).redirect(Policy::custom(follow));
+    // This name may be spoken to without TLS, so no name server has a say in it.
+    let builder = builder.resolve_to_addrs("localhost", &[(Ipv4Addr::LOCALHOST, 0).into(), (Ipv6Addr::LOCALHOST, 0).into()]);
     let client = builder.build().map_err(|error| ImageError::io("set up the registry client", std::io::Error::other(error)))?;
     Ok(inner.client.get_or_init(|| client).clone())
 }
@@ -115,7 +117,7 @@ async fn lacks_tls_on_loopback(client: &Client, registry: &str) -> bool {
     let Some(url) = Url::parse(&format!("https://{registry}/v2/")).ok().filter(|url| url.host_str().is_some_and(is_loopback)) else {
         return false;
     };
-    client.head(url).send().await.is_err_and(|error| causes(error).contains(NO_TLS))
+    client.head(url).send().await.map_err(causes).is_err_and(|reason| NO_TLS.iter().any(|words| reason.contains(words)))
 }
 
 /// An error with all that led to it.
@@ -362,7 +364,7 @@ impl Registry {
     /// The connection failed, or broke.
     pub(super) fn broken(&self, error: reqwest::Error) -> ImageError {
         let mut reason = causes(error);
-        if reason.contains(NO_TLS) {
+        if reason.contains(NO_TLS[0]) {
             reason = "it does not speak TLS; if that is as it should be, allow it on each host: `cluster daemon --insecure-registry`, \
                 or insecure-registry in /etc/cluster/config.toml"
                 .to_owned();

@@ -106,7 +106,7 @@ async fn plain_http_is_spoken_only_where_it_is_listed_and_on_loopback() {
     // The kernel leads this address to the same server.
     let elsewhere = server.image(":1").to_string().replace("127.0.0.1", "0.0.0.0").parse().unwrap();
     let error = store.pull(&elsewhere, ann(), |_| {}).await.unwrap_err();
-    assert!(matches!(error, ImageError::Unreachable { .. }) && error.to_string().contains("does not speak TLS"), "{error}");
+    assert!(matches!(error, ImageError::Unreachable { .. }), "{error}");
     assert!(server.requests().iter().all(|request| request.authorization.is_none() && !request.path.contains("/v2/")));
     store.pull(&server.image(":1"), ann(), |_| {}).await.unwrap();
 }

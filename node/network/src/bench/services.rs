@@ -43,8 +43,14 @@ fn address(number: u32) -> Ipv4Addr {
 /// What a host without services knows.
 pub(super) fn bare() -> ViewItems {
     let own = ViewItem::Own(OwnView { node: NodeId::from_bits(1), number: 1, pool: NetworkPool::standard() });
-    let network =
-        NetworkView { id: DEFAULT_NETWORK, name: DEFAULT_NETWORK_NAME.to_owned(), subnet: subnet(), internal: false, lent: Vec::new() };
+    let network = NetworkView {
+        id: DEFAULT_NETWORK,
+        name: DEFAULT_NETWORK_NAME.to_owned(),
+        subnet: subnet(),
+        internal: false,
+        lent: Vec::new(),
+        names: Default::default(),
+    };
     [own, ViewItem::Network(network)].into_iter().map(|item| (item.key(), Arc::new(item))).collect()
 }
 

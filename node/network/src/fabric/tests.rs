@@ -29,6 +29,7 @@ fn view() -> ViewItems {
             subnet: subnet([10, 1, 0, 0], 24),
             internal: false,
             lent: Vec::new(),
+            names: Default::default(),
         }),
     ];
     list.into_iter().map(|item| (item.key(), Arc::new(item))).collect()

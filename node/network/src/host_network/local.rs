@@ -92,6 +92,7 @@ mod tests {
             subnet: subnet.parse().unwrap(),
             internal: false,
             lent: Vec::new(),
+            names: Default::default(),
         })
     }
 

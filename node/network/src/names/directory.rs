@@ -1,12 +1,13 @@
 //! All names of a view, sorted by network, so that a question costs no walk over the services. Pure; made once for each view.
 //!
 //! It knows names and addresses, not messages. Where names meet in a network, a service's own name hides aliases, and these hide host
-//! names of containers; equal ones share the name.
+//! names of containers; equal ones share the name. What other hosts say of their plain containers counts last, after all of the asker's
+//! networks: one that was taken over takes no name from a service.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use cluster_types::{EndpointMode, NetworkId, ServiceNetworkView, ServiceView, Subnet, ViewItem, ViewItems};
+use cluster_types::{EndpointMode, NetworkId, NetworkView, ServiceNetworkView, ServiceView, Subnet, ViewItem, ViewItems};
 
 /// The names and addresses of a view.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -36,6 +37,7 @@ struct Entry {
 /// Which of two equal names counts: the larger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
+    Lent,
     Host,
     Alias,
     Service,
@@ -76,11 +78,22 @@ impl Directory {
                     directory.subnets.push(network.subnet);
                     let facts = Facts { name: network.name.to_ascii_lowercase(), internal: network.internal };
                     directory.networks.insert(network.id, facts);
+                    directory.add_lent(network);
                 }
                 ViewItem::Service(service) => service.networks.iter().for_each(|part| directory.add(service, part)),
             }
         }
         directory
+    }
+
+    /// This host knows its own plain containers better than the managers do.
+    fn add_lent(&mut self, network: &NetworkView) {
+        let known = self.names.entry(network.id).or_default();
+        for (address, names) in network.names.iter().filter(|(address, _)| !network.lent.iter().any(|(_, own)| own.contains(**address))) {
+            self.owners.extend(names.first().map(|name| (*address, (network.id, name.clone()))));
+            let distinct: BTreeSet<String> = names.iter().map(|name| name.to_ascii_lowercase()).collect();
+            distinct.iter().for_each(|name| put(known, name, Entry { rank: Rank::Lent, addresses: vec![*address], tasks: Vec::new() }));
+        }
     }
 
     fn add(&mut self, service: &ServiceView, part: &ServiceNetworkView) {
@@ -104,7 +117,9 @@ impl Directory {
 
     /// The addresses behind a name in lower case, as far as somebody in these networks may know them. None when there is no such name.
     pub(super) fn addresses(&self, name: &str, networks: &[NetworkId]) -> Option<&[Ipv4Addr]> {
-        self.plain(name, networks).or_else(|| {
+        // Never with a network's name behind it: a network may be called `net`.
+        let lent = || self.entry(name, networks, Rank::Lent).map(|entry| entry.addresses.as_slice());
+        self.plain(name, networks).or_else(lent).or_else(|| {
             let (front, last) = name.rsplit_once('.')?;
             let named = networks.iter().filter(|id| self.networks.get(id).is_some_and(|facts| facts.name == last));
             named.filter_map(|id| self.plain(front, std::slice::from_ref(id))).next()

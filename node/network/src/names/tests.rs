@@ -21,7 +21,14 @@ const VAULT: NetworkId = NetworkId::from_bits(4);
 const UNKNOWN: NetworkId = NetworkId::from_bits(99);
 
 fn network(id: NetworkId, name: &str, subnet: &str, internal: bool) -> ViewItem {
-    ViewItem::Network(NetworkView { id, name: name.to_owned(), subnet: subnet.parse().unwrap(), internal, lent: Vec::new() })
+    ViewItem::Network(NetworkView {
+        id,
+        name: name.to_owned(),
+        subnet: subnet.parse().unwrap(),
+        internal,
+        lent: Vec::new(),
+        names: Default::default(),
+    })
 }
 
 /// A service in one network, with tasks at the addresses after `first`.

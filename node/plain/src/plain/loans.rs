@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::entry::Entry;
 use super::{Book, Plain};
-use crate::{Container, Endpoint, Lender, Phase, PlainError};
+use crate::{Container, Endpoint, Lender, Phase, PlainError, view};
 
 /// For a daemon to begin, and for a view to come.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -29,11 +29,15 @@ impl Plain {
     /// Borrows from this lender and gives back to it, for as long as this is awaited.
     pub async fn keep_loans(self: Arc<Self>, lender: Arc<dyn Lender>) {
         self.lender.send_replace(Some(Arc::clone(&lender)));
+        tokio::join!(self.keep_blocks(&*lender), self.keep_names(&*lender));
+    }
+
+    async fn keep_blocks(&self, lender: &dyn Lender) {
         let mut views = self.config.network.views();
         loop {
             views.mark_unchanged();
             self.mend().await;
-            if let Err(error) = self.give_back(&*lender).await {
+            if let Err(error) = self.give_back(lender).await {
                 tracing::debug!(%error, "blocks that no container uses are not given back yet");
                 tokio::time::sleep(AGAIN).await;
             } else if self.borrowed().is_empty() {
@@ -41,6 +45,22 @@ impl Plain {
             } else {
                 drop(timeout(AGAIN, views.changed()).await);
             }
+        }
+    }
+
+    /// Tells the managers the names in this host's blocks whenever they have others. No start waits for that.
+    async fn keep_names(&self, lender: &dyn Lender) {
+        let (mut views, mut trouble) = (self.config.network.views(), None);
+        loop {
+            let (view, mut failed) = (Arc::clone(&views.borrow_and_update()), None);
+            for (network, names) in borrowed(&view).filter_map(|network| Some((network.id, view::untold(&view, network)?))) {
+                failed = lender.tell_names(network, &names).await.err().map(|error| error.to_string()).or(failed);
+            }
+            if let Some(error) = failed.as_ref().filter(|_| failed != trouble) {
+                tracing::warn!(%error, "other hosts do not know the names of this one's plain containers yet");
+            }
+            trouble = failed;
+            if trouble.is_some() { tokio::time::sleep(AGAIN).await } else { drop(views.changed().await) }
         }
     }
 

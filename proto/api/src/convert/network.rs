@@ -68,6 +68,8 @@ impl TryFrom<pb::Network> for Network {
         });
         Ok(Self {
             blocks: blocks.collect::<Result<_, FieldError>>()?,
+            // Nodes alone are told them.
+            names: Default::default(),
             meta: required("meta", network.meta)?,
             id: parsed("id", &network.id)?,
             spec: required("spec", network.spec)?,

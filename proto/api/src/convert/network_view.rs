@@ -1,5 +1,6 @@
 //! Network views.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use cluster_types::{Delivery, EndpointView, NetworkView, OwnView, PeerView, ServiceNetworkView, ServiceView, ViewItem, ViewKey};
@@ -103,6 +104,7 @@ impl From<&NetworkView> for pb::NetworkView {
             subnet: network.subnet.to_string(),
             internal: network.internal,
             lent,
+            names: network.names.iter().map(Into::into).collect(),
         }
     }
 }
@@ -114,11 +116,29 @@ impl TryFrom<pb::NetworkView> for NetworkView {
         let lent = network.lent.iter().map(|lent| Ok((lent.loan, block("network.lent", &lent.subnet)?)));
         Ok(Self {
             lent: lent.collect::<Result<_, FieldError>>()?,
+            names: network.names.into_iter().map(pb::LentAddress::read).collect::<Result<_, _>>()?,
             id: parsed("network.id", &network.id)?,
             name: network.name,
             subnet: block("network.subnet", &network.subnet)?,
             internal: network.internal,
         })
+    }
+}
+
+impl From<(&Ipv4Addr, &Vec<String>)> for pb::LentAddress {
+    fn from((address, names): (&Ipv4Addr, &Vec<String>)) -> Self {
+        Self { address: address.to_string(), names: names.clone() }
+    }
+}
+
+impl pb::LentAddress {
+    /// The address, and its names.
+    ///
+    /// # Errors
+    /// When it is no address.
+    pub fn read(self) -> Result<(Ipv4Addr, Vec<String>), FieldError> {
+        let address = self.address.parse().map_err(|_| FieldError::new("names.address", "is no IPv4 address"))?;
+        Ok((address, self.names))
     }
 }
 

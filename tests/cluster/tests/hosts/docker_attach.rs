@@ -16,6 +16,12 @@ fn reaches(lab: &Lab, container: &str, to: &str) {
     lab.until(&format!("{container} reaches {to}"), || ask(lab, "w1", &fetch).out.lines().any(|line| line == seen).then_some(()));
 }
 
+/// Waits until the service on the manager is answered under a name, or is not.
+fn until_service_finds(lab: &Lab, name: &str, wanted: bool) {
+    let fetch = ["exec", "web", "timeout", "3", "wget", "-qO-", &format!("http://{name}/cgi-bin/index.cgi")];
+    lab.until(&format!("the service finds {name}: {wanted}"), || ((lab.ask("m1", &fetch).code == 0) == wanted).then_some(()));
+}
+
 #[test]
 fn a_plain_container_finds_services_by_name_and_holds_its_network() {
     let mut lab = Lab::cluster(&["m1"], &["w1"]);
@@ -32,10 +38,18 @@ fn a_plain_container_finds_services_by_name_and_holds_its_network() {
     let vip = docker(&lab, "m1", "service inspect -f '{{(index .Endpoint.VirtualIPs 0).Addr}}' web");
     reaches(&lab, "one", "web");
     reaches(&lab, "one", vip.split('/').next().unwrap());
-    let (first, page) = (address(&lab, "one"), format!("http://{}/cgi-bin/index.cgi", address(&lab, "one")));
-    lab.until("the service reaches it", || {
-        (lab.ask("m1", &["exec", "web", "timeout", "3", "wget", "-qO-", &page]).code == 0).then_some(())
-    });
+    let first = address(&lab, "one");
+    until_service_finds(&lab, "one", true);
+
+    // Plain containers of two hosts find each other, and none takes the name of a service on another host.
+    docker(&lab, "m1", "run -d --name far --network open --network-alias web --network-alias db --network-alias bank.example web");
+    reaches(&lab, "one", "db");
+    let answers = |name: &str| ask(&lab, "w1", &format!("exec one nslookup -type=a {name} | sed -n '3,$s/^Address: //p'")).out;
+    assert_eq!([answers("web").trim(), &(answers("bank.example") + &answers("db.open"))], [vip.split('/').next().unwrap(), ""]);
+    let members = "network inspect -f '{{range .Containers}}{{println .Name}}{{end}}' open | cut -d . -f 1 | sort | xargs";
+    assert_eq!(docker(&lab, "m1", members), "far web");
+    docker(&lab, "m1", "rm -f far");
+    lab.until("its name goes", || answers("db").is_empty().then_some(()));
 
     // Neither its daemon nor a manager is needed for what the host has borrowed.
     lab.kill_daemon("m1", "KILL");
@@ -55,6 +69,10 @@ fn a_plain_container_finds_services_by_name_and_holds_its_network() {
     docker(&lab, "w1", "run -d --name two web");
     docker(&lab, "w1", &format!("network connect {id} two"));
     reaches(&lab, "two", "one");
+    docker(&lab, "w1", "rename two other");
+    until_service_finds(&lab, "other", true);
+    until_service_finds(&lab, "two", false);
+    docker(&lab, "w1", "rename other two");
     lab.until("the service goes", || (lab.ask("m1", &["service", "rm", "web"]).code == 0).then_some(()));
     let held = refusal(&lab, "m1", "network rm open");
     assert!(held.contains("active endpoints") && held.contains("w1"), "{held}");

@@ -251,6 +251,9 @@ pub(crate) fn wish(view: &View, chance: &mut Chance) -> Option<Wish> {
         93..=96 => Wish::Node(chance.pick(&nodes)?, NodeEdit::Zone(chance.percent(60).then(|| "a".to_owned()))),
         97 => Wish::Borrow(chance.pick(&nodes)?, network, chance.within(1..=2)),
         98 => Wish::RemoveNode(chance.pick(nodes.get(5..)?)?),
-        _ => view.networks().flat_map(|network| network.loans()).map(|(_, node, loan)| Wish::GiveBack(node, loan)).next()?,
+        _ => {
+            let (network, (block, node, loan)) = view.networks().find_map(|network| Some((network, network.loans().next()?)))?;
+            if network.names.is_empty() { Wish::TellName(node, network.id, block) } else { Wish::GiveBack(node, loan) }
+        }
     })
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use cluster_decide::stack;
 use cluster_types::{
-    Availability, Dependency, DrainSpec, EndpointMode, HealthSpec, NetworkAttachment, NetworkMode, NetworkSpec, NodeDescription, NodeId,
-    NodeSpec, PublishedPort, Role, ServiceMode, ServiceSpec, Steer, Timestamp, UpdateConfig, ValueKind, ValueMount,
+    Availability, Dependency, DrainSpec, EndpointMode, HealthSpec, NetworkAttachment, NetworkId, NetworkMode, NetworkSpec, NodeDescription,
+    NodeId, NodeSpec, PublishedPort, Role, ServiceMode, ServiceSpec, Steer, Timestamp, UpdateConfig, ValueKind, ValueMount,
 };
 
 use super::data::Data;
@@ -24,6 +24,8 @@ pub(crate) enum Wish {
     /// A node asks for a block of a network, under the number of a loan.
     Borrow(NodeId, String, u64),
     GiveBack(NodeId, u64),
+    /// It says a name for the first address of a block.
+    TellName(NodeId, NetworkId, u32),
     Node(NodeId, NodeEdit),
     RemoveNode(NodeId),
     /// Running tasks are to move until they are spread evenly.
@@ -171,6 +173,7 @@ impl fmt::Display for Wish {
             Self::CreateNetwork(spec) => write!(f, "create network {}", spec.name),
             Self::RemoveNetwork(name) => write!(f, "remove network {name}"),
             Self::Borrow(node, name, loan) => write!(f, "node {} borrows {loan} of network {name}", node.short()),
+            Self::TellName(node, network, block) => write!(f, "node {} names block {block} of network {}", node.short(), network.short()),
             Self::GiveBack(node, loan) => write!(f, "node {} gives {loan} back", node.short()),
             Self::Node(node, edit) => write!(f, "node {} {edit:?}", node.short()),
             Self::RemoveNode(node) => write!(f, "remove node {}", node.short()),

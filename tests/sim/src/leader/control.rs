@@ -12,8 +12,8 @@ use cluster_decide::{canary, loans, network, rebalance, revision, validate};
 use cluster_state::View;
 use cluster_types::route::Answers;
 use cluster_types::{
-    Author, Change, Entry, EntryMode, IdStream, Meta, Network, NetworkId, NetworkSpec, Node, NodeDescription, NodeNetwork, NodeStatus,
-    Object, ObjectKey, RequestId, Service, ServiceStep, Steer, Timestamp,
+    Author, Change, Entry, EntryMode, IdStream, Meta, Network, NetworkId, NetworkSpec, Node, NodeDescription, NodeId, NodeNetwork,
+    NodeStatus, Object, ObjectKey, RequestId, Service, ServiceStep, Steer, Timestamp,
 };
 
 pub(crate) use self::image::needs;
@@ -105,6 +105,7 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
         Wish::Deploy(_) | Wish::RemoveVolume(..) | Wish::MoveVolumes(..) => Err("it takes more than one look at the state".to_owned()),
         Wish::CreateNetwork(spec) => create_network(view, made.clone().next_id(), spec),
         Wish::Borrow(node, name, loan) => loans::lend(view, *node, name, *loan).map_err(|refusal| refusal.to_string()),
+        Wish::TellName(node, network, block) => tell_name(view, *node, *network, *block),
         Wish::GiveBack(node, loan) => Ok(loans::take_back(view, *node, &[*loan])),
         Wish::RemoveNetwork(name) => {
             let network = view.network_by_name(name).ok_or("there is no such network")?;
@@ -134,12 +135,17 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
     }
 }
 
+fn tell_name(view: &View, node: NodeId, network: NetworkId, block: u32) -> Result<Vec<Change>, String> {
+    let first = view.network(network).and_then(|network| network.block(block)).map(|block| (block.base(), vec!["db".to_owned()]));
+    loans::take_names(view, node, network, &first.into_iter().collect()).map(Vec::from_iter).map_err(|refusal| refusal.to_string())
+}
+
 fn create_network(view: &View, id: NetworkId, spec: &NetworkSpec) -> Result<Vec<Change>, String> {
     let subnet = match view.network(id) {
         Some(done) => done.subnet,
         None => network::subnet(view, spec).map_err(|problem| problem.to_string())?,
     };
-    let network = Network { meta: Meta::default(), id, spec: spec.clone(), subnet, blocks: BTreeMap::new() };
+    let network = Network { meta: Meta::default(), id, spec: spec.clone(), subnet, blocks: BTreeMap::new(), names: BTreeMap::new() };
     Ok(vec![Change::Create(Object::Network(Arc::new(network)))])
 }
 

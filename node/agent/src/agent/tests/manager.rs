@@ -111,6 +111,10 @@ impl Dispatcher for Service {
         Err(Status::unimplemented("no agent borrows"))
     }
 
+    async fn tell_names(&self, _: Request<pb::TellNamesRequest>) -> Result<Response<pb::TellNamesResponse>, Status> {
+        Err(Status::unimplemented("no agent borrows"))
+    }
+
     async fn give_back(&self, _: Request<pb::GiveBackRequest>) -> Result<Response<pb::GiveBackResponse>, Status> {
         Err(Status::unimplemented("no agent borrows"))
     }

@@ -50,7 +50,14 @@ async fn agent_over(lab: &Lab, path: &Arc<FakePath>) -> Agent {
 
 fn network(number: u128) -> Arc<ViewItem> {
     let (id, subnet) = (NetworkId::from_bits(number), "10.200.0.0/20".parse().unwrap());
-    Arc::new(ViewItem::Network(NetworkView { id, name: format!("net-{number}"), subnet, internal: false, lent: Vec::new() }))
+    Arc::new(ViewItem::Network(NetworkView {
+        id,
+        name: format!("net-{number}"),
+        subnet,
+        internal: false,
+        lent: Vec::new(),
+        names: Default::default(),
+    }))
 }
 
 fn view(full: bool, networks: &[u128]) -> Delivery<ViewItem> {

@@ -43,6 +43,7 @@ fn view(networks: &[u128], services: Vec<ViewItem>) -> Arc<ViewItems> {
             subnet,
             internal: false,
             lent: Vec::new(),
+            names: Default::default(),
         }));
     }
     list.extend(services);

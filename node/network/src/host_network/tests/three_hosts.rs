@@ -45,7 +45,14 @@ fn view(host: u8, services: &[ServiceView]) -> Arc<ViewItems> {
     }
     for (id, subnet, internal) in [(1, "10.196.0.0/14", false), (2, "10.201.0.0/18", true)] {
         let name = format!("net{id}");
-        list.push(ViewItem::Network(NetworkView { id: net(id), name, subnet: subnet.parse().unwrap(), internal, lent: Vec::new() }));
+        list.push(ViewItem::Network(NetworkView {
+            id: net(id),
+            name,
+            subnet: subnet.parse().unwrap(),
+            internal,
+            lent: Vec::new(),
+            names: Default::default(),
+        }));
     }
     list.extend(services.iter().cloned().map(ViewItem::Service));
     items(list)

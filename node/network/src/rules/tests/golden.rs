@@ -45,6 +45,7 @@ fn view() -> ViewItems {
             subnet: subnet.parse().unwrap(),
             internal,
             lent: Vec::new(),
+            names: Default::default(),
         })
     };
     let list = [

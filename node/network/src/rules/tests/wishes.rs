@@ -56,7 +56,14 @@ fn hosts() -> impl Strategy<Value = ViewItems> {
         let mut list = vec![ViewItem::Own(own)];
         list.extend(networks.into_iter().map(|number| {
             let id = NetworkId::from_bits(number as u128 + 1);
-            ViewItem::Network(NetworkView { id, name: String::new(), subnet: SUBNETS[number].parse().unwrap(), internal, lent: Vec::new() })
+            ViewItem::Network(NetworkView {
+                id,
+                name: String::new(),
+                subnet: SUBNETS[number].parse().unwrap(),
+                internal,
+                lent: Vec::new(),
+                names: Default::default(),
+            })
         }));
         list.extend(peers.into_iter().map(|number| {
             let blocks = (0..number % 3).map(|block| Subnet::around(Ipv4Addr::new(10, 196, number, 64 * block), 26).unwrap()).collect();

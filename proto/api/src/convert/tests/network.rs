@@ -73,7 +73,7 @@ prop_compose! {
         let of_node = |(node, loan)| if loan == 0 { BlockOwner::Node(node) } else { BlockOwner::Lent { node, loan } };
         let owner = |node: Option<_>| node.map_or(BlockOwner::Services, of_node);
         Network {
-            meta, id, subnet,
+            meta, id, subnet, names: Default::default(),
             spec: NetworkSpec { name, labels, subnet: asked, attachable, internal },
             blocks: blocks.into_iter().map(|(number, node)| (number, owner(node))).collect(),
         }
@@ -105,8 +105,8 @@ fn view_item() -> impl Strategy<Value = ViewItem> {
     let own = (id(), any::<u16>(), pool()).prop_map(|(node, number, pool)| ViewItem::Own(OwnView { node, number, pool }));
     let peer = (id(), any::<u16>(), ipv4(), vec(block(), 0..3))
         .prop_map(|(node, number, underlay, blocks)| ViewItem::Peer(PeerView { node, number, underlay, blocks }));
-    let network = (id(), text(), block(), any::<bool>(), vec((any::<u64>(), block()), 0..3))
-        .prop_map(|(id, name, subnet, internal, lent)| ViewItem::Network(NetworkView { id, name, subnet, internal, lent }));
+    let network = (id(), text(), block(), any::<bool>(), vec((any::<u64>(), block()), 0..3), btree_map(ipv4(), vec(text(), 0..3), 0..3))
+        .prop_map(|(id, name, subnet, internal, lent, names)| ViewItem::Network(NetworkView { id, name, subnet, internal, lent, names }));
     prop_oneof![own, peer, network, service_view().prop_map(ViewItem::Service)]
 }
 
