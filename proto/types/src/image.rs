@@ -72,18 +72,19 @@ impl FromStr for ImageRef {
             return Err(refuse("the tag may have 128 letters, digits and . _ - only"));
         }
         let (registry, path) = match name.split_once('/') {
-            Some((host, path)) if host.contains(['.', ':']) || host == "localhost" => (host.to_owned(), path.to_owned()),
-            Some(_) => (DEFAULT_REGISTRY.to_owned(), name.to_owned()),
-            None => (DEFAULT_REGISTRY.to_owned(), format!("library/{name}")),
+            Some(("index.docker.io", path)) => (DEFAULT_REGISTRY, path),
+            Some((host, path)) if host.contains(['.', ':']) || host == "localhost" => (host, path),
+            _ => (DEFAULT_REGISTRY, name),
         };
+        let path = if registry == DEFAULT_REGISTRY && !path.contains('/') { format!("library/{path}") } else { path.to_owned() };
         if !path.split('/').all(is_component) || path.len() > 255 {
             return Err(refuse("the repository must be lower-case letters, digits and single . _ - between them"));
         }
-        if !is_host(&registry) {
+        if !is_host(registry) {
             return Err(refuse("the registry is not a host name with an optional port"));
         }
         let tag = if tag.is_none() && digest.is_none() { Some("latest".to_owned()) } else { tag };
-        Ok(Self { registry, repository: path, tag, digest })
+        Ok(Self { registry: registry.to_owned(), repository: path, tag, digest })
     }
 }
 
@@ -131,6 +132,8 @@ mod tests {
     fn references_are_normalised_as_docker_does() {
         for (given, full, familiar) in [
             ("nginx", "docker.io/library/nginx:latest", "nginx:latest"),
+            ("docker.io/nginx", "docker.io/library/nginx:latest", "nginx:latest"),
+            ("index.docker.io/nginx:1", "docker.io/library/nginx:1", "nginx:1"),
             ("shop/web:1.9", "docker.io/shop/web:1.9", "shop/web:1.9"),
             ("localhost:5000/web", "localhost:5000/web:latest", "localhost:5000/web:latest"),
             ("reg.example/a/b:2", "reg.example/a/b:2", "reg.example/a/b:2"),
