@@ -76,8 +76,8 @@ struct Shared {
     /// The host's own network namespace.
     host: File,
     handle: rtnetlink::Handle,
-    /// For the generation of the rules: never waits.
-    rules: Netfilter,
+    /// For the rules. Locked for a whole transaction, which goes on when its caller gives up: the next one must not overtake it.
+    rules: Arc<Mutex<Netfilter>>,
     /// For the table of connections: may take a while.
     connections: Arc<Netfilter>,
     underlay: StdMutex<Option<Ipv4Addr>>,

@@ -3,7 +3,7 @@
 //!
 //! There is no bridge: each container has /32 addresses on a veth pair and a default route through 169.254.1.1, so that
 //! all its traffic crosses the host's IP stack and rules; one VXLAN device leads to all other hosts. `places`, `rules` and `fabric` are
-//! pure: they say what the kernel should have, from the network view. The rest is a thin shell over rtnetlink and `nft`. It knows nothing
+//! pure: they say what the kernel should have, from the network view. The rest is a thin shell over netlink and `nft`. It knows nothing
 //! of managers; the runtime attaches containers, the agent applies views.
 
 pub mod attachment;

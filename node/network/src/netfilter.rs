@@ -1,5 +1,5 @@
-//! Netfilter's own netlink: the generation of the rules, and the table of connections. A socket belongs to the namespace where it was
-//! opened, so that any thread may use it.
+//! Netfilter's own netlink: changes of the rules, their generation, and the table of connections. A socket belongs to the namespace where
+//! it was opened, so that any thread may use it. It is kept: to close one waits until the kernel has freed what was deleted.
 
 pub(crate) mod message;
 
@@ -7,12 +7,14 @@ use std::sync::{Mutex, PoisonError};
 
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 use rtnetlink::sys::{Socket, SocketAddr};
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, recv, sockopt};
 
 use crate::NetworkError;
-use message::{ACK, Answer, REQUEST, answers, request};
+use message::{ACK, Answer, NFTABLES, REQUEST, answers, request};
 
-/// `NFNL_SUBSYS_NFTABLES` and `NFT_MSG_GETGEN`.
-const GET_GENERATION: u16 = (10 << 8) | 16;
+/// `NFT_MSG_GETGEN`.
+const GET_GENERATION: u16 = (NFTABLES << 8) | 16;
 /// `NFTA_GEN_ID`.
 const GENERATION_ID: u16 = 1;
 
@@ -29,6 +31,8 @@ impl Netfilter {
         let mut socket = Socket::new(NETLINK_NETFILTER).map_err(NetworkError::file(step))?;
         socket.bind_auto().map_err(NetworkError::file(step))?;
         socket.connect(&SocketAddr::new(0, 0)).map_err(NetworkError::file(step))?;
+        // A refusal need not repeat the message.
+        socket.set_cap_ack(true).map_err(NetworkError::file(step))?;
         Ok(Self { socket: Mutex::new((socket, 0)) })
     }
 
@@ -37,6 +41,16 @@ impl Netfilter {
         let mut generation = None;
         self.exchange(GET_GENERATION, REQUEST | ACK, &[], |body| generation = message::number(body, GENERATION_ID))?;
         generation.ok_or_else(|| NetworkError::kernel("reading the generation of the rules")("the kernel gave none"))
+    }
+
+    /// Has the kernel carry out a batch, all or nothing.
+    pub(crate) fn commit(&self, batch: &[u8]) -> Result<(), NetworkError> {
+        let step = "changing the rules";
+        let (socket, _) = &*self.socket.lock().unwrap_or_else(PoisonError::into_inner);
+        // A batch is one datagram. Root of a user namespace may not make room for it; then only a large one fails, when it is sent.
+        let _ = sockopt::set_socket_send_buffer_size_force(socket, batch.len());
+        socket.send(batch, 0).map_err(NetworkError::file(step))?;
+        refusal(socket).map_or(Ok(()), |errno| Err(NetworkError::file(step)(errno.into())))
     }
 
     /// Sends a request and hands out the body of each answer.
@@ -57,4 +71,26 @@ impl Netfilter {
             }
         }
     }
+}
+
+/// The kernel's first complaint about a batch. It is done when `send` returns, so nothing is waited for. All complaints are read: the
+/// next batch must not find them.
+fn refusal(socket: &Socket) -> Option<Errno> {
+    let (mut first, mut bytes) = (None, [0; 1024]);
+    loop {
+        match recv(socket, &mut bytes, RecvFlags::DONTWAIT) {
+            Ok((length, _)) => first = first.or_else(|| complaint(bytes.get(..length)?)),
+            // There were more than the socket holds. Those that it does hold come next.
+            Err(Errno::NOBUFS) => return refusal(socket).or(Some(Errno::NOBUFS)),
+            Err(Errno::AGAIN) => return first,
+            Err(errno) => return Some(errno),
+        }
+    }
+}
+
+fn complaint(bytes: &[u8]) -> Option<Errno> {
+    answers(bytes, 0).into_iter().find_map(|answer| match answer {
+        Answer::End(code @ 1..) => Some(Errno::from_raw_os_error(code)),
+        Answer::End(_) | Answer::Body(_) => None,
+    })
 }

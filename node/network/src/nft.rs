@@ -1,4 +1,5 @@
-//! Hands rules to the `nft` program, which applies them as one transaction, and asks it what a table has.
+//! Hands a whole table to the `nft` program, which applies it as one transaction, and asks it what a table has. Changes do not come here:
+//! to start it costs more than they do (`rules/batch.rs`).
 
 use std::process::{Output, Stdio};
 

@@ -1,20 +1,25 @@
 //! The nftables table of a host, as plain data: what it should be, its text, and the way from one to another. Pure.
 //!
 //! One table of our own; no rule of others is touched. `desired` makes it from the view, `change` finds the smallest transaction,
-//! `draft` makes again only what changed.
+//! `draft` makes again only what changed. A whole table is text for `nft`; a change is a `batch` for the kernel.
 
 mod base;
+pub(crate) mod batch;
 pub mod change;
 pub mod desired;
 pub mod draft;
+mod element;
+mod rule;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 pub use crate::places::{LINK_PREFIX, OVERLAY_PREFIX, PROBE_MAGIC};
-pub use change::change;
+pub use change::{Change, Step, change};
 pub use desired::{Forward, Wanted, desired};
 pub use draft::{Basis, Draft};
+pub use element::{Key, Value};
+pub use rule::{Action, Condition, Lot, Rule, Target};
 
 /// A table. The same wishes give the same table, whatever their order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -26,7 +31,7 @@ pub struct Ruleset {
     /// Its sets and maps, by name.
     pub sets: BTreeMap<String, Set>,
     /// The rules of its other chains, by name.
-    pub chains: BTreeMap<String, Vec<String>>,
+    pub chains: BTreeMap<String, Vec<Rule>>,
 }
 
 /// A set or a map.
@@ -35,7 +40,7 @@ pub struct Set {
     /// `set` or `map`, and its type.
     pub kind: SetKind,
     /// Its elements; with a value each when it is a map.
-    pub elements: BTreeMap<String, Option<String>>,
+    pub elements: BTreeMap<Key, Option<Value>>,
 }
 
 /// The declaration of a set or a map.
@@ -82,10 +87,12 @@ impl Ruleset {
     }
 }
 
-/// Elements as `nft` reads them.
-fn elements<'a>(elements: impl IntoIterator<Item = (&'a String, &'a Option<String>)>) -> String {
-    let one = |(key, value): (&String, &Option<String>)| value.as_ref().map_or_else(|| key.clone(), |value| format!("{key} : {value}"));
-    elements.into_iter().map(one).collect::<Vec<_>>().join(", ")
+/// Elements as `nft` reads them, in the order of their text.
+fn elements(elements: &BTreeMap<Key, Option<Value>>) -> String {
+    let one = |(key, value): (&Key, &Option<Value>)| value.as_ref().map_or_else(|| key.to_string(), |value| format!("{key} : {value}"));
+    let mut texts: Vec<String> = elements.iter().map(one).collect();
+    texts.sort_unstable();
+    texts.join(", ")
 }
 
 #[cfg(test)]

@@ -8,6 +8,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::*;
+use crate::rules::Step;
+use crate::rules::batch::batch;
 
 /// How long the rules rest before they are listed.
 const REST: Duration = Duration::from_secs(10);
@@ -24,14 +26,24 @@ pub(super) struct Guard {
 }
 
 impl HostNetwork {
-    /// Hands text to `nft`.
-    pub(super) async fn transact(&self, text: &str) -> Result<Guard, NetworkError> {
-        let before = self.shared.rules.generation()?;
-        nft::apply(text).await?;
-        let after = self.shared.rules.generation()?;
-        // One step: nobody else made one meanwhile.
-        let generation = (after == before.wrapping_add(1)).then_some(after);
-        Ok(Guard { generation, written: Some(Instant::now()), listing: None })
+    /// Replaces the table, by `nft`.
+    pub(super) async fn write_whole(&self, rules: &Ruleset) -> Result<Guard, NetworkError> {
+        let netfilter = self.shared.rules.lock().await;
+        let before = netfilter.generation()?;
+        nft::apply(&rules.document()).await?;
+        Ok(Guard::written(before, netfilter.generation()?))
+    }
+
+    /// Changes the table. On a thread that may wait: the kernel takes one transaction at a time, and a large one takes long.
+    pub(super) async fn write_steps(&self, steps: Vec<Step>) -> Result<Guard, NetworkError> {
+        let (netfilter, table) = (Arc::clone(&self.shared.rules).lock_owned().await, self.shared.places.table.clone());
+        let write = move || {
+            let batch = batch(&table, &steps);
+            let before = netfilter.generation()?;
+            netfilter.commit(&batch)?;
+            Ok(Guard::written(before, netfilter.generation()?))
+        };
+        tokio::task::spawn_blocking(write).await.map_err(NetworkError::kernel("changing the rules"))?
     }
 
     /// Puts the rules right. Says whether they were wrong.
@@ -40,7 +52,7 @@ impl HostNetwork {
             self.write_rules(state).await?;
             return Ok(false);
         }
-        let now = self.shared.rules.generation()?;
+        let now = self.shared.rules.lock().await.generation()?;
         if state.guard.generation == Some(now) {
             return Ok(false);
         }
@@ -49,7 +61,7 @@ impl HostNetwork {
             state.guard.generation = Some(now);
             return Ok(false);
         }
-        let mut guard = self.transact(&state.rules.rules().document()).await?;
+        let mut guard = self.write_whole(state.rules.rules()).await?;
         guard.listing = self.listing().await?;
         let wrong = guard.listing != found;
         state.guard = guard;
@@ -61,7 +73,7 @@ impl HostNetwork {
         let Some(generation) = self.shared.state.lock().await.guard.unknown() else { return Ok(()) };
         let listing = self.listing().await?;
         let mut state = self.shared.state.lock().await;
-        if state.guard.generation == Some(generation) && self.shared.rules.generation()? == generation {
+        if state.guard.generation == Some(generation) && self.shared.rules.lock().await.generation()? == generation {
             state.guard.listing = listing;
         }
         Ok(())
@@ -78,6 +90,13 @@ impl HostNetwork {
 }
 
 impl Guard {
+    /// Of rules that were written just now, between two counts of the kernel.
+    fn written(before: u32, after: u32) -> Self {
+        // One step: nobody else made one meanwhile.
+        let generation = (after == before.wrapping_add(1)).then_some(after);
+        Self { generation, written: Some(Instant::now()), listing: None }
+    }
+
     /// The count at which rules were written that have rested and were not listed.
     fn unknown(&self) -> Option<u32> {
         let rested = self.written.is_some_and(|written| written.elapsed() >= REST);

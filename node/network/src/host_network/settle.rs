@@ -4,7 +4,7 @@ use cluster_types::ViewKey;
 
 use super::*;
 use crate::fabric::{self, Operation, desired, difference};
-use crate::rules::{Basis, Forward};
+use crate::rules::{Basis, Change, Forward};
 use crate::sysctl;
 
 impl HostNetwork {
@@ -83,20 +83,16 @@ impl HostNetwork {
     /// Writes the rules as one transaction, if they have to change.
     pub(super) async fn write_rules(&self, state: &mut State) -> Result<(), NetworkError> {
         let basis = self.basis(state);
-        let text = state.rules.turn(basis);
-        if text.is_empty() {
-            return Ok(());
-        }
-        state.guard = match self.transact(&text).await {
-            Err(error) => {
-                let whole = state.rules.rules().document();
-                if text == whole {
-                    return Err(error);
+        state.guard = match state.rules.turn(basis) {
+            Change::Whole => self.write_whole(state.rules.rules()).await?,
+            Change::Steps(steps) if steps.is_empty() => return Ok(()),
+            Change::Steps(steps) => match self.write_steps(steps).await {
+                Ok(guard) => guard,
+                Err(error) => {
+                    tracing::warn!(%error, "a change of the rules was refused; all of them are written");
+                    self.write_whole(state.rules.rules()).await?
                 }
-                tracing::warn!(%error, "a change of the rules was refused; all of them are written");
-                self.transact(&whole).await?
-            }
-            Ok(guard) => guard,
+            },
         };
         state.rules.written();
         Ok(())

@@ -6,6 +6,15 @@ pub(crate) const REQUEST: u16 = 1;
 pub(crate) const ACK: u16 = 4;
 /// `NLM_F_DUMP`.
 pub(crate) const DUMP: u16 = 0x300;
+/// `NLM_F_CREATE`.
+pub(crate) const CREATE: u16 = 0x400;
+/// `NLM_F_APPEND`.
+pub(crate) const APPEND: u16 = 0x800;
+/// `NFNL_SUBSYS_NFTABLES`: the upper byte of the kinds of its messages.
+pub(crate) const NFTABLES: u16 = 10;
+/// `NFNL_MSG_BATCH_*`.
+const BATCH_BEGIN: u16 = 16;
+const BATCH_END: u16 = 17;
 const ERROR: u16 = 2;
 const DONE: u16 = 3;
 const HEADER: usize = 16;
@@ -27,6 +36,16 @@ pub(crate) enum Answer<'a> {
 
 /// A whole message about IPv4.
 pub(crate) fn request(kind: u16, flags: u16, sequence: u32, body: &[u8]) -> Vec<u8> {
+    message(kind, flags, sequence, 0, body)
+}
+
+/// Messages about rules as one transaction. Its sequence number is 0.
+pub(crate) fn batch_of(messages: &[u8]) -> Vec<u8> {
+    let edge = |kind| message(kind, REQUEST, 0, NFTABLES, &[]);
+    [&edge(BATCH_BEGIN), messages, &edge(BATCH_END)].concat()
+}
+
+fn message(kind: u16, flags: u16, sequence: u32, subsystem: u16, body: &[u8]) -> Vec<u8> {
     let length = u32::try_from(HEADER + PREFIX + body.len()).unwrap_or(u32::MAX);
     let mut bytes = Vec::with_capacity(HEADER + PREFIX + body.len());
     bytes.extend(length.to_ne_bytes());
@@ -34,7 +53,8 @@ pub(crate) fn request(kind: u16, flags: u16, sequence: u32, body: &[u8]) -> Vec<
     bytes.extend(flags.to_ne_bytes());
     bytes.extend(sequence.to_ne_bytes());
     bytes.extend([0; 4]);
-    bytes.extend([AF_INET, 0, 0, 0]);
+    bytes.extend([AF_INET, 0]);
+    bytes.extend(subsystem.to_be_bytes());
     bytes.extend(body);
     bytes
 }
@@ -48,6 +68,16 @@ pub(crate) fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     bytes.extend(value);
     bytes.resize(bytes.len().next_multiple_of(4), 0);
     bytes
+}
+
+/// An attribute with a number, as netfilter reads them.
+pub(crate) fn put_number(kind: u16, number: u32) -> Vec<u8> {
+    attribute(kind, &number.to_be_bytes())
+}
+
+/// An attribute with a name.
+pub(crate) fn put_text(kind: u16, text: &str) -> Vec<u8> {
+    attribute(kind, &[text.as_bytes(), &[0]].concat())
 }
 
 /// An attribute that holds others.

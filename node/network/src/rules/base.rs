@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use cluster_types::OwnView;
 use cluster_types::route::ROUTER_USER;
 
+use super::{Action, Condition, Rule};
 use crate::names::PORT;
 use crate::places::{LINK_PREFIX, NODE_MARK, OVERLAY_PREFIX, PROBE_MAGIC, PUBLISHED_MARK, Places, RESOLVER};
 
@@ -94,12 +95,11 @@ pub(super) fn apart(places: &Places) -> String {
 
 /// What a host passes on that is neither from nor to a container: everything if it is a router anyway. Else nothing for its neighbours, but
 /// it does for machines that other programs of the host have behind bridges, and what these programs lead there from a port of the host.
-pub(super) fn passing(is_router: bool) -> Vec<String> {
+pub(super) fn passing(is_router: bool) -> Vec<Rule> {
     if is_router {
         return Vec::new();
     }
-    let ours = [LINK_PREFIX, OVERLAY_PREFIX]
-        .into_iter()
-        .flat_map(|links| ["iifname", "oifname"].map(|side| format!("{side} \"{links}*\" accept")));
-    ours.chain(["meta iifkind \"bridge\" accept", "ct status dnat accept", "drop"].map(str::to_owned)).collect()
+    let ours = [LINK_PREFIX, OVERLAY_PREFIX].into_iter().flat_map(|links| [Condition::InBy(links), Condition::OutBy(links)]);
+    let passed = ours.chain([Condition::Bridged, Condition::Led]).map(|condition| Action::Accept.when(condition));
+    passed.chain([Action::Drop.always()]).collect()
 }

@@ -7,7 +7,7 @@ use cluster_types::{
     EndpointAffinity, EndpointMode, EndpointView, NetworkId, OwnView, Protocol, ServiceView, Subnet, ViewItem, ViewItems, ViewKey,
 };
 
-use super::{Ruleset, Set, SetKind, base};
+use super::{Action, Condition, Key, Lot, Rule, Ruleset, Set, SetKind, Target, Value, base};
 use crate::places::{PUBLISHED_MARK, Places, node_mac};
 
 /// What a host's table depends on.
@@ -64,7 +64,7 @@ pub fn desired(wanted: &Wanted<'_>) -> Ruleset {
     rules.base = base::chains(&places, own, address);
     rules.chains.insert("passing".to_owned(), base::passing(wanted.is_router));
     rules.sets = sets();
-    ranges(own, wanted.view).iter().for_each(|range| rules.put("overlay", range, None));
+    ranges(own, wanted.view).iter().for_each(|range| rules.put("overlay", Key::Subnet(*range), None));
     for forward in sorted(wanted.forwards) {
         forward_port(&mut rules, forward);
     }
@@ -74,21 +74,21 @@ pub fn desired(wanted: &Wanted<'_>) -> Ruleset {
             ViewItem::Own(_) => {}
             ViewItem::Routing(_) => {}
             ViewItem::Peer(peer) => {
-                rules.put("peers", &peer.underlay, None);
-                let mark = PUBLISHED_MARK | u32::from(peer.number);
-                peer.blocks.iter().for_each(|block| rules.put("homeward", &format!("{} . {block}", peer.underlay), None));
-                rules.put("origins", &mac_text(peer.number), Some(format!("{mark:#x}")));
-                rules.put("zones", &mac_text(peer.number), Some(peer.number.to_string()));
+                rules.put("peers", Key::Address(peer.underlay), None);
+                peer.blocks.iter().for_each(|block| rules.put("homeward", Key::Way(peer.underlay, *block), None));
+                let mac = Key::Mac(node_mac(peer.number));
+                rules.put("origins", mac, Some(Value::Mark(PUBLISHED_MARK | u32::from(peer.number))));
+                rules.put("zones", mac, Some(Value::Zone(peer.number)));
             }
             ViewItem::Network(network) => {
-                let name = format!("net_{}", network.id);
-                rules.chains.insert(name.clone(), vec![format!("ip daddr {} accept", network.subnet), "drop".to_owned()]);
-                rules.put("networks", &network.subnet, Some(format!("goto {name}")));
+                let (name, inward) = (format!("net_{}", network.id), Condition::Into(network.subnet));
+                rules.chains.insert(name.clone(), vec![Action::Accept.when(inward), Action::Drop.always()]);
+                rules.put("networks", Key::Subnet(network.subnet), Some(Value::Goto(name)));
                 if wanted.local.contains(&network.id) {
-                    rules.chains.entry("local".to_owned()).or_default().push(format!("ip daddr {} drop", network.subnet));
+                    rules.chains.entry("local".to_owned()).or_default().push(Action::Drop.when(inward));
                 }
                 if network.internal {
-                    rules.put("internal", &network.subnet, None);
+                    rules.put("internal", Key::Subnet(network.subnet), None);
                 }
             }
             ViewItem::Service(service) => add_service(&mut rules, wanted, service),
@@ -145,18 +145,13 @@ fn sorted(forwards: &[Forward]) -> BTreeSet<Forward> {
     forwards.iter().copied().collect()
 }
 
-fn mac_text(number: u16) -> String {
-    node_mac(number).map(|byte| format!("{byte:02x}")).join(":")
-}
-
 fn forward_port(rules: &mut Ruleset, forward: Forward) {
-    let word = forward.protocol.word();
-    let name = format!("host_{word}_{}", forward.published);
-    let to = format!("meta l4proto {word} dnat ip to {}:{}", forward.address, forward.target);
-    let only = forward.at.map(|address| format!("ip daddr {address} ")).unwrap_or_default();
+    let name = format!("host_{}_{}", forward.protocol.word(), forward.published);
+    let lead = Action::Lead(Target::One(forward.address), Some((forward.protocol, forward.target)));
     // Several may have a port, each at an address of its own.
-    rules.chains.entry(name.clone()).or_default().extend([flag(), to].map(|rule| format!("{only}{rule}")));
-    rules.put(ports_of(forward.protocol), &forward.published, Some(format!("goto {name}")));
+    let when = forward.at.map(Condition::To);
+    rules.chains.entry(name.clone()).or_default().extend([Action::Flag, lead].map(|then| Rule { when, then }));
+    rules.put(ports_of(forward.protocol), Key::Port(forward.published), Some(Value::Goto(name)));
 }
 
 /// The rules and elements of services alone, in a table that has nothing else.
@@ -170,30 +165,28 @@ fn add_service(rules: &mut Ruleset, wanted: &Wanted<'_>, service: &ServiceView) 
     for network in &service.networks {
         let Some(vip) = network.vip.filter(|_| service.mode == EndpointMode::Vip && !network.endpoints.is_empty()) else { continue };
         let name = format!("vip_{}_{}", service.id, network.network);
-        rules.chains.insert(name.clone(), choice(service.affinity, &network.endpoints, |to| format!("dnat ip to {to}")));
-        rules.put("vips", &vip, Some(format!("goto {name}")));
+        rules.chains.insert(name.clone(), choice(service.affinity, &network.endpoints, None));
+        rules.put("vips", Key::Address(vip), Some(Value::Goto(name)));
     }
     let Some(first) = service.networks.first().filter(|first| !first.endpoints.is_empty()) else { return };
     for port in service.ports.iter().filter(|port| !wanted.closed.contains(&(port.published, port.protocol))) {
-        let word = port.protocol.word();
-        let name = format!("port_{word}_{}", port.published);
-        if rules.has(ports_of(port.protocol), &port.published) {
+        let name = format!("port_{}_{}", port.protocol.word(), port.published);
+        if rules.has(ports_of(port.protocol), Key::Port(port.published)) {
             continue;
         }
-        let dnat = |to: &str| format!("meta l4proto {word} dnat ip to {to}:{}", port.target);
-        let chosen = choice(service.affinity, &first.endpoints, dnat);
-        rules.chains.insert(name.clone(), std::iter::once(flag()).chain(chosen).collect());
-        rules.put(ports_of(port.protocol), &port.published, Some(format!("goto {name}")));
+        let chosen = choice(service.affinity, &first.endpoints, Some((port.protocol, port.target)));
+        rules.chains.insert(name.clone(), std::iter::once(Action::Flag.always()).chain(chosen).collect());
+        rules.put(ports_of(port.protocol), Key::Port(port.published), Some(Value::Goto(name)));
     }
 }
 
 /// A container that a service leads back to itself is answered by way of the host.
 pub(super) fn add_hairpin(rules: &mut Ruleset, container: Ipv4Addr) {
-    rules.put("hairpin", &format!("{container} . {container}"), None);
+    rules.put("hairpin", Key::Pair(container, container), None);
 }
 
 /// Up to so many endpoints have a rule each.
-const FEW: usize = 64;
+const FEW: u32 = 64;
 
 /// Rules that choose one of the endpoints: in turn, or by the client.
 ///
@@ -201,26 +194,18 @@ const FEW: usize = 64;
 /// the transaction, for each: with thousands of services, loading them would take time by the square of their number. So each of a few
 /// endpoints has a rule that takes its share of what the rules before it left. Only a new connection walks over them, at some tens of
 /// nanoseconds each.
-fn choice(affinity: EndpointAffinity, endpoints: &[EndpointView], dnat: impl Fn(&str) -> String) -> Vec<String> {
+fn choice(affinity: EndpointAffinity, endpoints: &[EndpointView], port: Option<(Protocol, u16)>) -> Vec<Rule> {
     let addresses: BTreeSet<Ipv4Addr> = endpoints.iter().map(|endpoint| endpoint.address).collect();
-    let count = addresses.len();
-    let by_client = format!("jhash ip saddr mod {count} seed 0x0");
-    if count > FEW {
-        let list: Vec<String> = addresses.iter().enumerate().map(|(at, address)| format!("{at} : {address}")).collect();
-        let number = if affinity == EndpointAffinity::None { format!("numgen inc mod {count}") } else { by_client };
-        return vec![dnat(&format!("{number} map {{ {} }}", list.join(", ")))];
+    let all = Lot { affinity, among: u32::try_from(addresses.len()).unwrap_or(u32::MAX) };
+    if all.among > FEW {
+        return vec![Action::Lead(Target::Among(all, addresses.into_iter().collect()), port).always()];
     }
-    let rule = |(at, address): (usize, &Ipv4Addr)| match (count - at, affinity) {
-        (1, _) => dnat(&address.to_string()),
-        (left, EndpointAffinity::None) => format!("numgen inc mod {left} 0 {}", dnat(&address.to_string())),
-        (_, EndpointAffinity::ClientIp) => format!("{by_client} {at} {}", dnat(&address.to_string())),
+    let share = |at: u32| match (all.among - at, affinity) {
+        (1, _) => None,
+        (left, EndpointAffinity::None) => Some(Condition::Drawn(Lot { affinity, among: left }, 0)),
+        (_, EndpointAffinity::ClientIp) => Some(Condition::Drawn(all, at)),
     };
-    addresses.iter().enumerate().map(rule).collect()
-}
-
-/// Marks a flow as one that came by a published port.
-fn flag() -> String {
-    format!("ct mark set ct mark | {PUBLISHED_MARK:#x}")
+    (0..).zip(addresses).map(|(at, address)| Rule { when: share(at), then: Action::Lead(Target::One(address), port) }).collect()
 }
 
 fn ports_of(protocol: Protocol) -> &'static str {
@@ -231,14 +216,14 @@ fn ports_of(protocol: Protocol) -> &'static str {
 }
 
 impl Ruleset {
-    fn put(&mut self, set: &str, key: &impl ToString, value: Option<String>) {
+    fn put(&mut self, set: &str, key: Key, value: Option<Value>) {
         if let Some(set) = self.sets.get_mut(set) {
-            set.elements.insert(key.to_string(), value);
+            set.elements.insert(key, value);
         }
     }
 
-    fn has(&self, set: &str, key: &impl ToString) -> bool {
-        self.sets.get(set).is_some_and(|set| set.elements.contains_key(&key.to_string()))
+    fn has(&self, set: &str, key: Key) -> bool {
+        self.sets.get(set).is_some_and(|set| set.elements.contains_key(&key))
     }
 }
 
@@ -251,15 +236,13 @@ mod tests {
     }
 
     /// Where a connection goes, as the kernel would decide: each rule counts the connections that come to it.
-    fn walk(rules: &[String], counts: &mut [usize]) -> String {
+    fn walk(rules: &[Rule], counts: &mut [u32]) -> String {
         for (rule, count) in rules.iter().zip(counts) {
-            let Some((share, to)) = rule.strip_prefix("numgen inc mod ").and_then(|rest| rest.split_once(" 0 ")) else {
-                return rule.clone();
-            };
-            let turn = *count % share.parse::<usize>().unwrap();
+            let Some(Condition::Drawn(lot, number)) = rule.when else { return rule.to_string() };
+            let turn = *count % lot.among;
             *count += 1;
-            if turn == 0 {
-                return to.to_owned();
+            if turn == number {
+                return rule.then.to_string();
             }
         }
         panic!("the last rule takes all that is left");
@@ -268,7 +251,7 @@ mod tests {
     #[test]
     fn endpoints_are_taken_in_turn() {
         for count in [1, 2, 3, 7, 64] {
-            let rules = choice(EndpointAffinity::None, &endpoints(count), ToOwned::to_owned);
+            let rules = choice(EndpointAffinity::None, &endpoints(count), None);
             let mut counts = vec![0; rules.len()];
             for round in 0..3 {
                 let met: BTreeSet<String> = (0..count).map(|_| walk(&rules, &mut counts)).collect();
@@ -280,7 +263,7 @@ mod tests {
     #[test]
     fn many_endpoints_take_one_look_up() {
         for affinity in [EndpointAffinity::None, EndpointAffinity::ClientIp] {
-            let rules = choice(affinity, &endpoints(65), ToOwned::to_owned);
+            let rules = choice(affinity, &endpoints(65), None).iter().map(Rule::to_string).collect::<Vec<_>>();
             assert!(rules.len() == 1 && rules[0].contains("mod 65") && rules[0].ends_with("64 : 10.0.0.64 }"), "{rules:?}");
         }
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use cluster_types::{NetworkId, Protocol, ServiceView, ViewItem, ViewItems};
 
 use super::desired::{add_hairpin, part};
-use super::{Forward, Ruleset, Wanted, change, desired};
+use super::{Change, Forward, Ruleset, Wanted, change, desired};
 
 /// What a table is made of.
 #[derive(Debug, Clone, Default)]
@@ -58,23 +58,23 @@ impl Basis {
 }
 
 impl Draft {
-    /// Makes the table of a new basis. Gives the text that brings the kernel there: empty when it is there already. Until `written` says
-    /// that the kernel took it, the next text is the whole document.
-    pub fn turn(&mut self, basis: Basis) -> String {
+    /// Makes the table of a new basis. Gives what brings the kernel there: nothing when it is there already. Until `written` says
+    /// that the kernel took it, the next change is the whole document.
+    pub fn turn(&mut self, basis: Basis) -> Change {
         if !self.written {
             self.rules = desired(&basis.wanted());
             self.basis = basis;
-            return self.rules.document();
+            return Change::Whole;
         }
-        let text = self.turn_services(&basis).unwrap_or_else(|| {
+        let way = self.turn_services(&basis).unwrap_or_else(|| {
             let rules = desired(&basis.wanted());
-            let text = change(&self.rules, &rules);
+            let way = change(&self.rules, &rules);
             self.rules = rules;
-            text
+            way
         });
         self.basis = basis;
-        self.written = text.is_empty();
-        text
+        self.written = way.is_empty();
+        way
     }
 
     /// The kernel has this table.
@@ -95,7 +95,7 @@ impl Draft {
     }
 
     /// Turns only the services that changed. None, and nothing done, when more changed, or when a changed one meets another.
-    fn turn_services(&mut self, basis: &Basis) -> Option<String> {
+    fn turn_services(&mut self, basis: &Basis) -> Option<Change> {
         let old = &self.basis;
         // A host without a number has no table.
         let same = old.tag == basis.tag && old.is_router == basis.is_router;
@@ -111,9 +111,9 @@ impl Draft {
         let (mut before, mut after) = (part(&old.wanted(), before), part(&basis.wanted(), after));
         old.attached.difference(&basis.attached).for_each(|gone| add_hairpin(&mut before, *gone));
         basis.attached.difference(&old.attached).for_each(|come| add_hairpin(&mut after, *come));
-        let text = change(&before, &after);
+        let way = change(&before, &after);
         self.rules.replace(&before, after);
-        Some(text)
+        Some(way)
     }
 }
 

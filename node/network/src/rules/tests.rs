@@ -1,20 +1,17 @@
-//! The table of a small host as a whole, and properties of changes: in a model, and in a kernel.
+//! The table of a small host as a whole, and properties of changes in a model. `batch/tests.rs` has them in a kernel.
 
 mod golden;
 pub(super) mod model;
 pub(super) mod wishes;
 
 use proptest::prelude::*;
-use proptest::test_runner::{Config, TestRunner};
 
 use super::*;
-use crate::nft;
-use crate::tests::lab::Machine;
 
 proptest! {
     #[test]
     fn old_and_change_make_new(old in wishes::rules(), new in wishes::rules()) {
-        prop_assert_eq!(change(&old, &old), "");
+        prop_assert!(change(&old, &old).is_empty());
         prop_assert_eq!(model::apply(&old, &change(&old, &new)), Ok(new));
     }
 
@@ -24,8 +21,8 @@ proptest! {
         if let Some(set) = less.sets.get_mut("hairpin") {
             set.elements.clear();
         }
-        let text = change(&less, &rules);
-        prop_assert!(text.lines().count() <= 1, "{text}");
+        let way = change(&less, &rules);
+        prop_assert!(matches!(&way, Change::Steps(steps) if steps.len() <= 1), "{way:?}");
     }
 
     #[test]
@@ -34,28 +31,4 @@ proptest! {
             .map(|(name, set)| (name.clone(), Set { kind: set.kind, elements: BTreeMap::new() })).collect() };
         prop_assert_eq!(model::apply(&empty, &change(&empty, &rules)), Ok(rules));
     }
-}
-
-/// Needs root and `nft`.
-#[test]
-fn the_kernel_has_the_same_after_a_change_as_after_the_whole_document() {
-    let machine = Machine::new();
-    let mut runner = TestRunner::new(Config { cases: 40, ..Config::default() });
-    let pairs = (wishes::rules(), wishes::rules());
-    let result = runner.run(&pairs, |(old, new)| {
-        let outcome = machine.run(async move {
-            let apply = async |text: String| nft::apply(&text).await.map_err(|error| format!("{error} in\n{text}"));
-            apply(old.document()).await?;
-            apply(change(&old, &new)).await?;
-            let changed = nft::list(&new.table).await.map_err(|error| error.to_string())?;
-            apply(new.document()).await?;
-            let whole = nft::list(&new.table).await.map_err(|error| error.to_string())?;
-            apply(Ruleset { table: new.table, ..Ruleset::default() }.document()).await?;
-            Ok::<_, String>((changed, whole))
-        });
-        let (changed, whole) = outcome.map_err(TestCaseError::fail)?;
-        prop_assert_eq!(changed, whole);
-        Ok(())
-    });
-    result.unwrap();
 }

@@ -353,3 +353,25 @@ fn a_host_passes_on_what_is_its_containers_and_nothing_for_its_neighbours() {
     assert!(near.ask(there).is_some(), "a host that was a router stays one");
     machine.run(async move { network.close().await });
 }
+
+#[test]
+fn the_table_is_replaced_only_when_a_change_is_refused() {
+    let (machine, dir) = (machine(), Dir::new());
+    let (network, _) = attached(&machine, &dir, TaskId::from_bits(1), Vec::new());
+    // Under the state's lock, so that the audit does not come between.
+    let change = |networks: &'static [u128], damage: &'static str| {
+        let (network, place) = (network.clone(), machine.place.clone());
+        machine.run(async move {
+            let mut state = network.shared.state.lock().await;
+            let handle = || place.sh("nft -a list table ip cluster_test | grep '^table'");
+            let before = handle();
+            place.sh(damage);
+            network.shared.view.send_replace(view(networks, Vec::new()));
+            network.write_rules(&mut state).await.unwrap();
+            (handle() == before, place.sh("nft list map ip cluster_test networks").matches("goto").count())
+        })
+    };
+    assert_eq!(change(&[1, 2], "true"), (true, 2));
+    assert_eq!(change(&[1], "nft flush map ip cluster_test networks"), (false, 1));
+    machine.run(async move { network.close().await });
+}

@@ -8,7 +8,7 @@ use crate::rules::tests::{model, wishes};
 
 fn written(basis: &Basis) -> Draft {
     let mut draft = Draft::default();
-    assert_eq!(draft.turn(basis.clone()), desired(&basis.wanted()).document());
+    assert_eq!(draft.turn(basis.clone()), Change::Whole);
     draft.written();
     draft
 }
@@ -16,10 +16,10 @@ fn written(basis: &Basis) -> Draft {
 fn check(old: &Basis, new: &Basis) -> Result<(), TestCaseError> {
     let mut draft = written(old);
     let before = draft.rules().clone();
-    let text = draft.turn(new.clone());
+    let way = draft.turn(new.clone());
     prop_assert_eq!(draft.rules(), &desired(&new.wanted()));
-    prop_assert_eq!(model::apply(&before, &text), Ok(draft.rules().clone()));
-    prop_assert_eq!(draft.is_written(), text.is_empty());
+    prop_assert_eq!(model::apply(&before, &way), Ok(draft.rules().clone()));
+    prop_assert_eq!(draft.is_written(), way.is_empty());
     Ok(())
 }
 
@@ -39,7 +39,8 @@ proptest! {
     fn what_the_kernel_did_not_take_is_written_as_a_whole((old, new) in wishes::neighbours()) {
         let mut draft = written(&old);
         if !draft.turn(new.clone()).is_empty() {
-            prop_assert_eq!(draft.turn(new.clone()), desired(&new.wanted()).document());
+            prop_assert_eq!(draft.turn(new.clone()), Change::Whole);
+ prop_assert_eq!(draft.rules(), &desired(&new.wanted()));
         }
     }
 }
@@ -85,8 +86,8 @@ fn with_another_endpoint(basis: &Basis, number: u8, vip: Option<Ipv4Addr>) -> Ba
 fn only_the_service_that_changed_is_made_again() {
     let old = many();
     let new = with_another_endpoint(&old, 7, None);
-    let text = written(&old).turn_services(&new).expect("nothing else changed");
-    assert_eq!(text.lines().count(), 3, "{text}");
+    let way = written(&old).turn_services(&new).expect("nothing else changed");
+    assert!(matches!(&way, Change::Steps(steps) if steps.len() == 2), "{way:?}");
     // One that takes another's address changes the rules of both.
     let meeting = with_another_endpoint(&old, 7, Some(Ipv4Addr::new(10, 196, 0, 8)));
     assert_eq!(written(&old).turn_services(&meeting), None);

@@ -1,0 +1,122 @@
+//! The steps of a change as netlink messages, so that no `nft` has to be started for them. Pure: `Netfilter::commit` sends them.
+//!
+//! They say what `nft` would say for the same text, so that a table lists the same however it was made: the audit compares listings.
+//! Names and numbers are those of the kernel's `linux/netfilter/nf_tables.h`; `nft --debug=netlink` shows what `nft` sends.
+
+mod elements;
+mod expressions;
+
+use std::net::Ipv4Addr;
+
+use super::{Action, Rule, Step, Target};
+use crate::netfilter::message::{APPEND, CREATE, NFTABLES, REQUEST, attribute, batch_of, nested, put_number, put_text, request};
+
+/// `NFT_MSG_*`.
+const NEW_CHAIN: u16 = 3;
+const DELETE_CHAIN: u16 = 5;
+const NEW_RULE: u16 = 6;
+const DELETE_RULE: u16 = 8;
+const NEW_SET: u16 = 9;
+const NEW_ELEMENTS: u16 = 12;
+const DELETE_ELEMENTS: u16 = 14;
+
+/// The first attribute of each of these messages.
+const TABLE: u16 = 1;
+/// `NFTA_CHAIN_*`.
+const CHAIN_NAME: u16 = 3;
+/// `NFTA_RULE_*`.
+const RULE_CHAIN: u16 = 2;
+const RULE_EXPRESSIONS: u16 = 4;
+/// `NFTA_SET_ELEM_LIST_*`.
+const LIST_SET: u16 = 2;
+const LIST_ELEMENTS: u16 = 3;
+const LIST_SET_ID: u16 = 4;
+
+/// The name of every map in a rule. The kernel fills in a number; within the batch, an id of ours tells them apart.
+const RULES_MAP: &str = "__map%d";
+/// Elements in one message. Their attribute holds 64 KB, and one that names a chain of the longest name takes less than 400 bytes.
+const ELEMENTS_AT_ONCE: usize = 128;
+
+/// The messages of a transaction on a table, from its beginning to its end.
+pub(crate) fn batch(table: &str, steps: &[Step]) -> Vec<u8> {
+    let mut batch = Batch { table, messages: Vec::new(), maps: 0 };
+    steps.iter().for_each(|step| batch.step(step));
+    batch_of(&batch.messages)
+}
+
+struct Batch<'a> {
+    table: &'a str,
+    messages: Vec<u8>,
+    /// How many maps in rules it has made: the id of the last one.
+    maps: u32,
+}
+
+impl Batch<'_> {
+    fn step(&mut self, step: &Step) {
+        match step {
+            Step::AddChain(chain) => self.message(NEW_CHAIN, CREATE, &[put_text(CHAIN_NAME, chain)]),
+            Step::FlushChain(chain) => self.message(DELETE_RULE, 0, &[put_text(RULE_CHAIN, chain)]),
+            Step::DeleteChain(chain) => self.message(DELETE_CHAIN, 0, &[put_text(CHAIN_NAME, chain)]),
+            Step::AddRules(chain, rules) => rules.iter().for_each(|rule| self.rule(chain, rule)),
+            Step::AddElements(set, come) => {
+                let list = come.iter().map(|(key, value)| elements::element(*key, value.as_ref()));
+                self.elements(NEW_ELEMENTS, CREATE, &put_text(LIST_SET, set), list);
+            }
+            Step::DeleteElements(set, gone) => {
+                self.elements(DELETE_ELEMENTS, 0, &put_text(LIST_SET, set), gone.iter().map(|key| elements::element(*key, None)));
+            }
+        }
+    }
+
+    fn rule(&mut self, chain: &str, rule: &Rule) {
+        if let Action::Lead(Target::Among(lot, addresses), _) = &rule.then {
+            self.map(lot.among, addresses);
+        }
+        let expressions = nested(RULE_EXPRESSIONS, &expressions::of(rule, self.maps));
+        self.message(NEW_RULE, CREATE | APPEND, &[put_text(RULE_CHAIN, chain), expressions]);
+    }
+
+    /// Makes the map of the next rule: from the numbers of a lot to addresses. It goes when that rule goes.
+    fn map(&mut self, size: u32, addresses: &[Ipv4Addr]) {
+        self.maps += 1;
+        self.message(NEW_SET, CREATE, &declaration(self.maps, size));
+        let set = [put_text(LIST_SET, RULES_MAP), put_number(LIST_SET_ID, self.maps)].concat();
+        self.elements(NEW_ELEMENTS, CREATE, &set, (0..).zip(addresses).map(|(at, address)| elements::place(at, *address)));
+    }
+
+    fn elements(&mut self, kind: u16, flags: u16, set: &[u8], list: impl Iterator<Item = Vec<u8>>) {
+        for some in list.collect::<Vec<_>>().chunks(ELEMENTS_AT_ONCE) {
+            self.message(kind, flags, &[set.to_vec(), nested(LIST_ELEMENTS, some)]);
+        }
+    }
+
+    /// It asks for no acknowledgement: thousands would not fit into the socket, and a refusal is told anyway.
+    fn message(&mut self, kind: u16, flags: u16, attributes: &[Vec<u8>]) {
+        let body = [put_text(TABLE, self.table), attributes.concat()].concat();
+        self.messages.extend(request(NFTABLES << 8 | kind, REQUEST | flags, 0, &body));
+    }
+}
+
+/// What a map in a rule is.
+fn declaration(id: u32, size: u32) -> [Vec<u8>; 9] {
+    // `NFTA_SET_*`.
+    let (name, flags, key_type, key_length, data_type, data_length, description, set_id, notes) = (2, 3, 4, 5, 6, 7, 9, 10, 13);
+    let (anonymous, constant, map, description_size) = (1, 2, 8, 1);
+    // Types and notes are for `nft` alone, which lists by them. The notes say: keys are in the host's order, values in the network's.
+    let (integer, address) = (4, 7);
+    let orders = [[0, 4].as_slice(), &1_u32.to_ne_bytes(), &[1, 4], &2_u32.to_ne_bytes()].concat();
+    [
+        put_text(name, RULES_MAP),
+        put_number(flags, anonymous | constant | map),
+        put_number(key_type, integer),
+        put_number(key_length, 4),
+        put_number(data_type, address),
+        put_number(data_length, 4),
+        nested(description, &[put_number(description_size, size)]),
+        put_number(set_id, id),
+        attribute(notes, &orders),
+    ]
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,70 @@
+//! Elements of sets as the kernel takes them, and the values and verdicts that rules have too. Pure; for `batch`.
+
+use std::net::Ipv4Addr;
+
+use cluster_types::Subnet;
+
+use crate::netfilter::message::{attribute, nested, put_number, put_text};
+use crate::rules::{Key, Value};
+
+/// `NFTA_LIST_ELEM`: one of a list.
+pub(super) const ITEM: u16 = 1;
+/// `NFTA_SET_ELEM_*`.
+const KEY: u16 = 1;
+const DATA: u16 = 2;
+const FLAGS: u16 = 3;
+const KEY_END: u16 = 10;
+/// `NFT_SET_ELEM_INTERVAL_END`.
+const INTERVAL_END: u32 = 1;
+/// `NFTA_DATA_*`.
+const VALUE: u16 = 1;
+const VERDICT: u16 = 2;
+/// `NFTA_VERDICT_*`.
+const CODE: u16 = 1;
+const CHAIN: u16 = 2;
+/// `NFT_GOTO`.
+const GOTO: u32 = (-4_i32).cast_unsigned();
+
+/// An element of a named set. Without its value it is what deletes it.
+pub(super) fn element(key: Key, value: Option<&Value>) -> Vec<u8> {
+    let item = |key: Vec<u8>| nested(ITEM, &[key, value.map(data).unwrap_or_default()]);
+    let pair = |kind, from: Ipv4Addr, to: Ipv4Addr| bytes(kind, &[from.octets(), to.octets()].concat());
+    match key {
+        Key::Address(address) => item(bytes(KEY, &address.octets())),
+        Key::Subnet(subnet) => [item(bytes(KEY, &subnet.base().octets())), end(subnet).unwrap_or_default()].concat(),
+        Key::Pair(from, to) => item(pair(KEY, from, to)),
+        Key::Way(from, into) => item([pair(KEY, from, into.base()), pair(KEY_END, from, *into.range().end())].concat()),
+        Key::Mac(mac) => item(bytes(KEY, &mac)),
+        Key::Port(port) => item(bytes(KEY, &port.to_be_bytes())),
+    }
+}
+
+/// A range of addresses is two elements: the second is the first address behind it. One that reaches the last address has none.
+fn end(subnet: Subnet) -> Option<Vec<u8>> {
+    let behind = subnet.range().end().to_bits().checked_add(1)?;
+    Some(nested(ITEM, &[bytes(KEY, &behind.to_be_bytes()), put_number(FLAGS, INTERVAL_END)]))
+}
+
+/// An element of a map in a rule.
+pub(super) fn place(at: u32, address: Ipv4Addr) -> Vec<u8> {
+    nested(ITEM, &[bytes(KEY, &at.to_ne_bytes()), bytes(DATA, &address.octets())])
+}
+
+fn data(value: &Value) -> Vec<u8> {
+    match value {
+        Value::Goto(chain) => verdict(DATA, GOTO, Some(chain)),
+        Value::Mark(mark) => bytes(DATA, &mark.to_ne_bytes()),
+        Value::Zone(zone) => bytes(DATA, &zone.to_ne_bytes()),
+    }
+}
+
+/// An attribute with a value as a register holds it: what packets have is in the network's order, the kernel's own in the host's.
+pub(super) fn bytes(kind: u16, value: &[u8]) -> Vec<u8> {
+    nested(kind, &[attribute(VALUE, value)])
+}
+
+/// An attribute with a verdict.
+pub(super) fn verdict(kind: u16, code: u32, chain: Option<&str>) -> Vec<u8> {
+    let chain = chain.map(|chain| put_text(CHAIN, chain)).unwrap_or_default();
+    nested(kind, &[nested(VERDICT, &[put_number(CODE, code), chain])])
+}

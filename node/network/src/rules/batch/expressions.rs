@@ -1,0 +1,164 @@
+//! A rule as the kernel runs it: a list of expressions that load a register, compare it, or act on it. Pure; for `batch`.
+//!
+//! The numbers of an expression's attributes stand in the one function that writes it.
+
+use cluster_types::{EndpointAffinity, Protocol, Subnet};
+
+use super::RULES_MAP;
+use super::elements::{ITEM, bytes, verdict};
+use crate::netfilter::message::{nested, put_number, put_text};
+use crate::places::PUBLISHED_MARK;
+use crate::rules::{Action, Condition, Lot, Rule, Target};
+
+type Expression = Vec<u8>;
+
+/// `NFT_REG_*`. All is done in the first register, unless two values are needed at once.
+const VERDICT: u32 = 0;
+const FIRST: u32 = 1;
+const SECOND: u32 = 2;
+/// `NF_*`.
+const DROP: u32 = 0;
+const ACCEPT: u32 = 1;
+/// `NFT_CMP_*`.
+const EQUAL: u32 = 0;
+const UNEQUAL: u32 = 1;
+/// `NFT_META_*`.
+const IN_NAME: u32 = 6;
+const OUT_NAME: u32 = 7;
+const PROTOCOL: u32 = 16;
+const IN_KIND: u32 = 26;
+/// `NFT_CT_*`.
+const STATUS: u32 = 2;
+const MARK: u32 = 3;
+/// `IPS_DST_NAT`.
+const STATUS_LED: u32 = 0x20;
+/// Where an IPv4 header has its addresses.
+const SOURCE: u32 = 12;
+const DESTINATION: u32 = 16;
+
+/// The expressions of a rule. `map` is the id of its map, if it has one.
+pub(super) fn of(rule: &Rule, map: u32) -> Vec<Expression> {
+    let mut list = rule.when.map(condition).unwrap_or_default();
+    list.extend(action(&rule.then, map));
+    list
+}
+
+fn condition(condition: Condition) -> Vec<Expression> {
+    match condition {
+        Condition::To(address) => vec![address_at(DESTINATION, FIRST), compare(EQUAL, &address.octets())],
+        Condition::Into(subnet) => {
+            vec![address_at(DESTINATION, FIRST), bits(mask(subnet), [0; 4]), compare(EQUAL, &subnet.base().octets())]
+        }
+        Condition::Drawn(lot, number) => [draw(lot), vec![compare(EQUAL, &number.to_ne_bytes())]].concat(),
+        // Only as many bytes are compared as are given: a whole name is filled up with zeros.
+        Condition::InBy(prefix) => vec![load("meta", IN_NAME), compare(EQUAL, prefix.as_bytes())],
+        Condition::OutBy(prefix) => vec![load("meta", OUT_NAME), compare(EQUAL, prefix.as_bytes())],
+        Condition::Bridged => vec![load("meta", IN_KIND), compare(EQUAL, b"bridge\0\0\0\0\0\0\0\0\0\0")],
+        Condition::Led => vec![load("ct", STATUS), bits(STATUS_LED.to_ne_bytes(), [0; 4]), compare(UNEQUAL, &[0; 4])],
+    }
+}
+
+fn action(action: &Action, map: u32) -> Vec<Expression> {
+    match action {
+        Action::Accept => vec![decide(ACCEPT)],
+        Action::Drop => vec![decide(DROP)],
+        Action::Flag => vec![load("ct", MARK), bits((!PUBLISHED_MARK).to_ne_bytes(), PUBLISHED_MARK.to_ne_bytes()), store_mark()],
+        Action::Lead(to, None) => [target(to, map), vec![dnat(None)]].concat(),
+        Action::Lead(to, Some((protocol, port))) => {
+            [only(*protocol), target(to, map), vec![constant(SECOND, &port.to_be_bytes()), dnat(Some(SECOND))]].concat()
+        }
+    }
+}
+
+fn only(protocol: Protocol) -> Vec<Expression> {
+    let number = match protocol {
+        Protocol::Tcp => 6,
+        Protocol::Udp => 17,
+    };
+    vec![load("meta", PROTOCOL), compare(EQUAL, &[number])]
+}
+
+fn target(target: &Target, map: u32) -> Vec<Expression> {
+    match target {
+        Target::One(address) => vec![constant(FIRST, &address.octets())],
+        Target::Among(lot, _) => [draw(*lot), vec![look_up(map)]].concat(),
+    }
+}
+
+fn draw(lot: Lot) -> Vec<Expression> {
+    match lot.affinity {
+        EndpointAffinity::None => vec![count(lot.among)],
+        EndpointAffinity::ClientIp => vec![address_at(SOURCE, SECOND), hash(lot.among)],
+    }
+}
+
+fn mask(subnet: Subnet) -> [u8; 4] {
+    (subnet.base() | !*subnet.range().end()).octets()
+}
+
+fn count(among: u32) -> Expression {
+    let (to, modulus, kind, in_turn) = (1, 2, 3, 0);
+    expression("numgen", &[put_number(to, FIRST), put_number(modulus, among), put_number(kind, in_turn)])
+}
+
+/// Without a seed the kernel would choose one for each rule, and rules and hosts would not agree on a client's number.
+fn hash(among: u32) -> Expression {
+    let (from, to, length, modulus, seed) = (1, 2, 3, 4, 5);
+    let registers = [put_number(from, SECOND), put_number(to, FIRST)].concat();
+    expression("hash", &[registers, put_number(length, 4), put_number(modulus, among), put_number(seed, 0)])
+}
+
+fn address_at(place: u32, register: u32) -> Expression {
+    let (to, base, offset, length, network_header) = (1, 2, 3, 4, 1);
+    expression("payload", &[put_number(to, register), put_number(base, network_header), put_number(offset, place), put_number(length, 4)])
+}
+
+/// Loads something that the kernel knows of the packet (`meta`) or of its connection (`ct`).
+fn load(name: &str, what: u32) -> Expression {
+    let (to, key) = (1, 2);
+    expression(name, &[put_number(to, FIRST), put_number(key, what)])
+}
+
+fn store_mark() -> Expression {
+    let (key, from) = (2, 4);
+    expression("ct", &[put_number(key, MARK), put_number(from, FIRST)])
+}
+
+fn compare(how: u32, value: &[u8]) -> Expression {
+    let (from, operator, data) = (1, 2, 3);
+    expression("cmp", &[put_number(from, FIRST), put_number(operator, how), bytes(data, value)])
+}
+
+/// Keeps some bits of the register, then turns some.
+fn bits(kept: [u8; 4], turned: [u8; 4]) -> Expression {
+    let (from, to, length, and, xor) = (1, 2, 3, 4, 5);
+    expression("bitwise", &[put_number(from, FIRST), put_number(to, FIRST), put_number(length, 4), bytes(and, &kept), bytes(xor, &turned)])
+}
+
+fn constant(register: u32, value: &[u8]) -> Expression {
+    let (to, data) = (1, 2);
+    expression("immediate", &[put_number(to, register), bytes(data, value)])
+}
+
+fn decide(code: u32) -> Expression {
+    let (to, data) = (1, 2);
+    expression("immediate", &[put_number(to, VERDICT), verdict(data, code, None)])
+}
+
+fn look_up(map: u32) -> Expression {
+    let (set, from, to, set_id) = (1, 2, 3, 4);
+    expression("lookup", &[put_text(set, RULES_MAP), put_number(from, FIRST), put_number(to, FIRST), put_number(set_id, map)])
+}
+
+/// Leads to the address in the first register, and to the port in another.
+fn dnat(port_register: Option<u32>) -> Expression {
+    let (kind, family, address, port) = (1, 2, 3, 5);
+    let (destination, ipv4) = (1, 2);
+    let port = port_register.map(|register| put_number(port, register)).unwrap_or_default();
+    expression("nat", &[put_number(kind, destination), put_number(family, ipv4), put_number(address, FIRST), port])
+}
+
+fn expression(called: &str, attributes: &[Vec<u8>]) -> Expression {
+    let (name, data) = (1, 2);
+    nested(ITEM, &[put_text(name, called), nested(data, attributes)])
+}

@@ -1,0 +1,206 @@
+//! `nft` is the witness: a table that our batches changed lists as one that `nft` made of the whole text. Needs root and `nft`.
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use cluster_types::{
+    Delivered as _, EndpointAffinity, EndpointMode, EndpointView, NetworkId, NetworkView, NodeId, PeerView, Protocol, PublishMode,
+    PublishedPort, ServiceId, ServiceNetworkView, ServiceView, Subnet, ViewItem,
+};
+use proptest::prelude::*;
+use proptest::test_runner::{Config, RngSeed, TestRunner};
+
+use super::*;
+use crate::netfilter::Netfilter;
+use crate::nft;
+use crate::rules::tests::wishes;
+use crate::rules::{Basis, Change, Draft};
+use crate::tests::lab::Machine;
+
+const AFFINITIES: [EndpointAffinity; 2] = [EndpointAffinity::None, EndpointAffinity::ClientIp];
+const NAME: &str = "cluster_test";
+
+/// Two kernels: one is told changes, the other whole documents.
+struct Witness {
+    changed: Machine,
+    whole: Machine,
+    socket: Netfilter,
+}
+
+impl Witness {
+    fn new() -> Self {
+        let changed = Machine::new();
+        let socket = changed.place.within(Netfilter::open).unwrap();
+        Self { changed, whole: Machine::new(), socket }
+    }
+
+    /// Loads the first table, and goes to each of the others by a batch.
+    fn follow(&self, wishes: impl IntoIterator<Item = Basis>) {
+        let mut draft = Draft::default();
+        for (number, basis) in wishes.into_iter().enumerate() {
+            match draft.turn(basis) {
+                Change::Whole if number == 0 => load(&self.changed, draft.rules().document()),
+                Change::Whole => panic!("wish {number} is no change"),
+                Change::Steps(steps) => {
+                    self.socket.commit(&batch(NAME, &steps)).unwrap_or_else(|error| panic!("wish {number}: {error}"));
+                    load(&self.whole, draft.rules().document());
+                    let (changed, whole) = (list(&self.changed), list(&self.whole));
+                    let differing = changed.lines().zip(whole.lines()).find(|(ours, theirs)| ours != theirs);
+                    assert!(changed == whole, "wish {number}: {differing:#?}");
+                }
+            }
+            draft.written();
+        }
+    }
+}
+
+fn load(machine: &Machine, document: String) {
+    machine.run(async move { nft::apply(&document).await }).unwrap();
+}
+
+fn list(machine: &Machine) -> String {
+    machine.run(nft::list(NAME)).unwrap().unwrap()
+}
+
+fn host(items: impl IntoIterator<Item = ViewItem>) -> Basis {
+    let mut view = wishes::host();
+    view.extend(items.into_iter().map(|item| (item.key(), Arc::new(item))));
+    Basis { tag: "test".to_owned(), view: Arc::new(view), ..Basis::default() }
+}
+
+fn service(number: u16, affinity: EndpointAffinity, endpoints: u32, protocols: &[Protocol]) -> ViewItem {
+    let endpoint = |at| EndpointView { address: Ipv4Addr::from_bits(0x0ac5_0001 + at), hostname: String::new(), replica: None };
+    let port = |&protocol| PublishedPort { target: 80, published: 8000 + number, protocol, mode: PublishMode::Ingress, address: None };
+    let network = ServiceNetworkView {
+        network: NetworkId::from_bits(1),
+        vip: Some(Ipv4Addr::from_bits(0x0ac4_0001 + u32::from(number))),
+        aliases: Vec::new(),
+        endpoints: (0..endpoints).map(endpoint).collect(),
+    };
+    ViewItem::Service(ServiceView {
+        id: ServiceId::from_bits(number.into()),
+        name: String::new(),
+        mode: EndpointMode::Vip,
+        affinity,
+        networks: vec![network],
+        ports: protocols.iter().map(port).collect(),
+        routes: None,
+    })
+}
+
+/// Internal networks, numbered in their order, and a peer that has their addresses: each set of ranges has them then.
+fn networks(subnets: &[Subnet]) -> Basis {
+    let network = |(subnet, number): (&Subnet, u128)| {
+        let id = NetworkId::from_bits(number);
+        ViewItem::Network(NetworkView {
+            id,
+            name: String::new(),
+            subnet: *subnet,
+            internal: true,
+            lent: Vec::new(),
+            names: Default::default(),
+        })
+    };
+    let peer = PeerView { node: NodeId::from_bits(2), number: 0x0203, underlay: Ipv4Addr::new(192, 0, 2, 2), blocks: subnets.to_vec() };
+    host(subnets.iter().zip(1..).map(network).chain([ViewItem::Peer(peer)]))
+}
+
+fn subnets(texts: &str) -> Vec<Subnet> {
+    texts.split_whitespace().map(|text| text.parse().unwrap()).collect()
+}
+
+/// `PROPTEST_RNG_SEED` repeats a run.
+fn check_all(cases: u32, sequences: impl Strategy<Value = Vec<Basis>>) {
+    let seed = if let RngSeed::Fixed(seed) = Config::default().rng_seed { seed } else { rand::random() };
+    println!("PROPTEST_RNG_SEED={seed}");
+    let config = Config { cases, rng_seed: RngSeed::Fixed(seed), max_shrink_iters: 50, failure_persistence: None, ..Config::default() };
+    let witness = Witness::new();
+    let follow = |sequence| {
+        witness.follow(sequence);
+        Ok(())
+    };
+    TestRunner::new(config).run(&sequences, follow).unwrap();
+}
+
+#[test]
+fn any_wishes() {
+    check_all(12, proptest::collection::vec(wishes::basis(), 6));
+}
+
+#[test]
+fn wishes_that_differ_in_services() {
+    check_all(12, wishes::neighbours().prop_map(|(old, new)| vec![old.clone(), new, old]));
+}
+
+#[test]
+fn few_endpoints_and_many() {
+    let both = |count| AFFINITIES.into_iter().zip(1..).map(move |(by, id)| service(id, by, count, &[Protocol::Tcp, Protocol::Udp]));
+    Witness::new().follow([0, 1, 2, 64, 65, 3000, 5000, 64, 65, 0].map(|count| host(both(count))));
+}
+
+#[test]
+fn ten_thousand_services_at_once() {
+    let all = |endpoints| host((0..10_000).map(|number| service(number, AFFINITIES[usize::from(number % 2)], endpoints, &[])));
+    Witness::new().follow([all(0), all(1), all(2), all(0)]);
+}
+
+#[test]
+fn ranges_that_touch_each_other_and_the_edges() {
+    let sequence = [
+        "",
+        "10.1.1.0/24",
+        "10.1.1.0/24 10.1.0.0/24 10.1.2.0/24",
+        "10.1.0.0/24 10.1.2.0/24",
+        "10.1.0.0/23 10.1.2.0/24 10.1.3.0/29",
+        "10.1.0.0/22",
+        "10.128.0.0/10 11.0.0.0/8",
+        "0.0.0.0/8 255.255.255.0/24",
+        "0.0.0.0/8 255.255.255.0/24 1.0.0.0/8 255.255.254.0/24",
+        "0.0.0.0/9 255.255.254.0/23",
+        "255.255.254.0/24",
+        "",
+    ];
+    Witness::new().follow(sequence.map(|texts| networks(&subnets(texts))));
+    // Ranges that `nft` made go too.
+    Witness::new().follow(sequence.into_iter().rev().skip(3).map(|texts| networks(&subnets(texts))));
+}
+
+#[test]
+fn any_ranges_side_by_side() {
+    let quarter = |third: u8| {
+        let part = move |last, prefix| Subnet::around(Ipv4Addr::new(10, 1, third, last), prefix).unwrap();
+        proptest::sample::select(vec![vec![], vec![part(0, 24)], vec![part(0, 25)], vec![part(128, 25)], vec![part(0, 25), part(128, 25)]])
+    };
+    let basis = [0, 1, 2, 3].map(quarter).prop_map(|parts| networks(&parts.concat()));
+    check_all(6, proptest::collection::vec(basis, 10));
+}
+
+#[test]
+fn more_ranges_than_one_message_holds() {
+    let many = |range: std::ops::Range<u32>| range.map(|at| Subnet::around(Ipv4Addr::from_bits(0x0a01_0000 + 8 * at), 29).unwrap());
+    Witness::new().follow([0..0, 0..300, 150..450, 0..0].map(|range| networks(&many(range).collect::<Vec<_>>())));
+}
+
+#[test]
+fn networks_of_the_host_and_what_it_passes_on() {
+    let with = |local: &[u128], is_router| {
+        let local = local.iter().copied().map(NetworkId::from_bits).collect();
+        Basis { local, is_router, ..networks(&subnets("172.24.0.0/20 172.25.0.0/16")) }
+    };
+    Witness::new().follow([with(&[1], true), with(&[1, 2], false), with(&[2], true)]);
+}
+
+#[test]
+fn a_refused_batch_changes_nothing_and_leaves_nothing_in_the_socket() {
+    let witness = Witness::new();
+    witness.follow([host([])]);
+    let before = (list(&witness.changed), witness.socket.generation().unwrap());
+    // The refusals of the larger one do not fit into the socket.
+    for wrong in [1, 5000] {
+        let mut steps = vec![Step::AddChain("new".to_owned())];
+        steps.extend(vec![Step::FlushChain("missing".to_owned()); wrong]);
+        assert!(witness.socket.commit(&batch(NAME, &steps)).is_err());
+        assert_eq!((list(&witness.changed), witness.socket.generation().unwrap()), before);
+    }
+    witness.socket.commit(&batch(NAME, &[Step::AddChain("new".to_owned())])).unwrap();
+}
