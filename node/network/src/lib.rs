@@ -20,6 +20,7 @@ mod link;
 pub mod names;
 pub mod namespace;
 mod netfilter;
+mod news;
 mod nft;
 pub mod places;
 pub mod port;

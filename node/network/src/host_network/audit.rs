@@ -1,19 +1,48 @@
 //! Looks every two seconds whether the kernel is still where the view wants it, and puts it right: administrators flush rules, other
 //! programs restart networks, interfaces come and go (failures E14).
+//!
+//! An idle host is to cost nothing. So links, routes and the like are read only when the kernel told of a change, and once a minute for
+//! the few switches that change without a word.
 
 use std::sync::Weak;
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::settle::words;
 use super::*;
 use crate::fabric::difference;
+use crate::news::News;
 use crate::sysctl;
 
 const INTERVAL: Duration = Duration::from_secs(2);
+/// How long the fabric is not read when there is no news.
+const TRUST: Duration = Duration::from_secs(60);
+
+/// What says when the fabric has to be read.
+struct Lookout {
+    news: News,
+    /// When it was last found right, or put right.
+    looked: Option<Instant>,
+    /// The address of this host then.
+    underlay: Option<Ipv4Addr>,
+    /// The number of the overlay's link then.
+    overlay: Option<u32>,
+}
+
+impl Lookout {
+    /// Takes the news, before the fabric is read: what changes meanwhile is news the next time.
+    fn is_due(&self, state: &State, underlay: Option<Ipv4Addr>) -> bool {
+        let is_told = self.news.take(self.overlay);
+        let is_old = self.looked.is_none_or(|looked| looked.elapsed() >= TRUST);
+        is_told || is_old || !state.settled || !state.known || underlay != self.underlay
+    }
+}
 
 impl HostNetwork {
     /// Audits until the network is closed or dropped.
-    pub(super) fn start_audit(&self) {
+    pub(super) fn start_audit(&self, news: News) {
+        let mut lookout = Lookout { news, looked: None, underlay: None, overlay: None };
         let weak: Weak<Shared> = Arc::downgrade(&self.shared);
         tokio::spawn(async move {
             let mut ticks = tokio::time::interval(INTERVAL);
@@ -26,7 +55,7 @@ impl HostNetwork {
                 if state.closed {
                     return;
                 }
-                network.audit(&mut state).await;
+                network.audit(&mut state, &mut lookout).await;
                 network.shared.save(&mut state);
                 drop(state);
                 if let Err(error) = network.remember_rules().await {
@@ -38,9 +67,9 @@ impl HostNetwork {
     }
 
     /// Puts right what is not as it should be, and tells.
-    pub(super) async fn audit(&self, state: &mut State) {
+    async fn audit(&self, state: &mut State, lookout: &mut Lookout) {
         let mut repaired = Vec::new();
-        let result = self.repair(state, &mut repaired).await;
+        let result = self.repair(state, lookout, &mut repaired).await;
         let was_settled = std::mem::replace(&mut state.settled, result.is_ok());
         let trouble = result.err().map(|error| error.to_string()).or_else(|| self.missing(state));
         let words = repaired.join(", ");
@@ -56,14 +85,32 @@ impl HostNetwork {
         });
     }
 
-    async fn repair(&self, state: &mut State, repaired: &mut Vec<String>) -> Result<(), NetworkError> {
-        let (handle, places) = (&self.shared.handle, &self.shared.places);
+    async fn repair(&self, state: &mut State, lookout: &mut Lookout, repaired: &mut Vec<String>) -> Result<(), NetworkError> {
         if self.is_in_cluster() {
             if state.forwarding.look()? {
                 self.write_rules(state).await?;
             }
             repaired.extend(sysctl::settle_host()?.into_iter().map(ToOwned::to_owned));
         }
+        let underlay = self.underlay();
+        if lookout.is_due(state, underlay) {
+            // Should it fail, the next audit looks again.
+            lookout.looked = None;
+            lookout.overlay = self.repair_fabric(state, repaired).await?;
+            (lookout.looked, lookout.underlay) = (Some(Instant::now()), underlay);
+        }
+        if state.settle_ports(&self.view()) {
+            self.write_rules(state).await?;
+        }
+        if self.audit_rules(state).await? {
+            repaired.push("the rules".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Reads links, routes, policy rules and neighbours, and puts them right. Gives the number of the overlay's link.
+    async fn repair_fabric(&self, state: &mut State, repaired: &mut Vec<String>) -> Result<Option<u32>, NetworkError> {
+        let (handle, places) = (&self.shared.handle, &self.shared.places);
         let mut seen = kernel::see(handle, places).await?;
         if self.settle_links(state, &seen, repaired).await? {
             seen = kernel::see(handle, places).await?;
@@ -82,13 +129,7 @@ impl HostNetwork {
         kernel::carry_out(handle, places, &steps).await?;
         state.fabric = wanted;
         state.known = true;
-        if state.settle_ports(&self.view()) {
-            self.write_rules(state).await?;
-        }
-        if self.audit_rules(state).await? {
-            repaired.push("the rules".to_owned());
-        }
-        Ok(())
+        Ok(seen.links.get(&places.device).map(|link| link.index))
     }
 
     /// The interface to other hosts may have changed, and containers may have lost their links. Says whether links changed.

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::*;
 use crate::namespace;
+use crate::news::News;
 
 impl HostNetwork {
     /// Takes over what an earlier life of the daemon left, with the last view it had, and brings the kernel where that wants it.
@@ -16,6 +17,7 @@ impl HostNetwork {
         std::fs::create_dir_all(config.dir.join("netns")).map_err(NetworkError::file("making the directory of namespaces"))?;
         let (connection, handle, _) = rtnetlink::new_connection().map_err(NetworkError::kernel("opening netlink"))?;
         tokio::spawn(connection);
+        let news = News::open()?;
         let saved = SavedView::in_dir(&config.dir);
         let last = saved.load();
         let told = Arc::new(last.view());
@@ -58,7 +60,7 @@ impl HostNetwork {
             }
         }
         network.refill();
-        network.start_audit();
+        network.start_audit(news);
         Ok(network)
     }
 

@@ -1,0 +1,94 @@
+//! Hears whether anybody changed links, addresses, routes, policy rules or neighbours of this host, so that the audit need not read them
+//! all to find that nobody did. It does not say what changed, or who did: our own changes are news too.
+//!
+//! Of a link's switches the kernel tells `rp_filter`, and IPv6 shows by the routes and addresses that it brings. Others change silently.
+
+use rtnetlink::sys::Socket;
+use rtnetlink::sys::protocols::NETLINK_ROUTE;
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, recv};
+
+use crate::NetworkError;
+
+/// `RTNLGRP_*`: `LINK`, `NEIGH`, `IPV4_IFADDR`, `IPV4_ROUTE`, `IPV4_RULE`, `IPV6_IFADDR`, `IPV6_ROUTE`, `IPV4_NETCONF`.
+const GROUPS: [u32; 8] = [1, 3, 5, 7, 8, 9, 11, 24];
+/// `RTM_NEWNEIGH` and `RTM_DELNEIGH`.
+const ABOUT_NEIGHBOURS: [u16; 2] = [28, 29];
+/// So much of a message is read: its header, and what a neighbour has up to the number of its link.
+const BEGINNING: usize = 24;
+/// More messages than the socket holds. When they come as fast as they are read, reading ends here.
+const MANY: usize = 1000;
+
+/// A socket that the kernel tells. Nobody waits on it: what comes lies there until somebody asks.
+#[derive(Debug)]
+pub(crate) struct News {
+    socket: Socket,
+}
+
+impl News {
+    /// Listens in the namespace of the calling thread.
+    pub(crate) fn open() -> Result<Self, NetworkError> {
+        let step = "listening for changes of the network";
+        let mut socket = Socket::new(NETLINK_ROUTE).map_err(NetworkError::file(step))?;
+        socket.bind_auto().map_err(NetworkError::file(step))?;
+        GROUPS.into_iter().try_for_each(|group| socket.add_membership(group)).map_err(NetworkError::file(step))?;
+        Ok(Self { socket })
+    }
+
+    /// Whether there was any since the last call. Neighbours count on the overlay's link alone: those of others come and go with traffic.
+    pub(crate) fn take(&self, overlay: Option<u32>) -> bool {
+        let (mut any, mut message) = (false, [0; BEGINNING]);
+        for _ in 0..MANY {
+            match recv(&self.socket, &mut message, RecvFlags::DONTWAIT) {
+                Ok(_) => any |= link_of_neighbour(message).is_none_or(|link| Some(link) == overlay),
+                Err(Errno::AGAIN) => return any,
+                // The socket ran over: what was lost may have been anything.
+                Err(_) => any = true,
+            }
+        }
+        true
+    }
+}
+
+fn link_of_neighbour(message: [u8; BEGINNING]) -> Option<u32> {
+    let kind = u16::from_ne_bytes([message[4], message[5]]);
+    let link = u32::from_ne_bytes(*message.last_chunk()?);
+    ABOUT_NEIGHBOURS.contains(&kind).then_some(link)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::lab::{Place, until};
+
+    /// Needs root.
+    #[test]
+    fn changes_are_told_once_and_neighbours_of_other_links_are_none() {
+        let place = Place::new();
+        place.sh("echo 1 > /proc/sys/net/ipv6/conf/default/disable_ipv6; ip link add ours index 7 type veth peer name other index 8");
+        let news = place.within(News::open).unwrap();
+        let is_news = |script: &str| {
+            place.sh(script);
+            news.take(Some(7))
+        };
+        let neighbour = "ip neigh add 192.0.2.9 lladdr 02:00:00:00:00:09 dev";
+        assert!(!is_news(&format!("{neighbour} other")));
+        for change in [
+            &format!("{neighbour} ours"),
+            "ip link set ours mtu 1400",
+            "ip addr add 192.0.2.1/32 dev ours",
+            "ip route add unreachable 10.0.0.0/8",
+            "ip rule add pref 5 table 5",
+            "echo 1 > /proc/sys/net/ipv4/conf/ours/rp_filter; echo 2 > /proc/sys/net/ipv4/conf/ours/rp_filter",
+            // The route is lost among the neighbours.
+            "(seq 2000 | sed 's/.*/neigh replace 192.0.2.8 lladdr 02:00:00:00:00:08 dev other\\nneigh del 192.0.2.8 dev other/'; \
+             echo route del 10.0.0.0/8) | ip -batch -",
+        ] {
+            assert!(is_news(change), "{change}");
+            assert!(!is_news("true"), "after {change}");
+        }
+        place.sh("ip link set other up; ip link set ours up");
+        until("the links are up", || place.sh("ip link").matches("state UP").count() == 2 && !is_news("true"));
+        assert!(is_news("echo 0 > /proc/sys/net/ipv6/conf/ours/disable_ipv6"));
+    }
+}
