@@ -109,17 +109,16 @@ fn subnets(texts: &str) -> Vec<Subnet> {
     texts.split_whitespace().map(|text| text.parse().unwrap()).collect()
 }
 
-/// `PROPTEST_RNG_SEED` repeats a run.
+/// A failure names the seed that repeats it.
 fn check_all(cases: u32, sequences: impl Strategy<Value = Vec<Basis>>) {
     let seed = if let RngSeed::Fixed(seed) = Config::default().rng_seed { seed } else { rand::random() };
-    println!("PROPTEST_RNG_SEED={seed}");
     let config = Config { cases, rng_seed: RngSeed::Fixed(seed), max_shrink_iters: 50, failure_persistence: None, ..Config::default() };
     let witness = Witness::new();
     let follow = |sequence| {
         witness.follow(sequence);
         Ok(())
     };
-    TestRunner::new(config).run(&sequences, follow).unwrap();
+    TestRunner::new(config).run(&sequences, follow).unwrap_or_else(|error| panic!("PROPTEST_RNG_SEED={seed}: {error}"));
 }
 
 #[test]
