@@ -9,9 +9,11 @@ mod loss;
 mod meter;
 mod network;
 mod place;
+mod scale;
 mod start;
 mod start_reference;
 mod top;
+mod trial;
 
 use std::future::Future;
 
@@ -33,6 +35,8 @@ pub(crate) enum Bench {
     Commit(commit::Commit),
     /// Time from a request to its running replica, and from a killed container to its replacement (as root, on a host with the image)
     Lifecycle(lifecycle::Lifecycle),
+    /// Replicas started and ended a second on all hosts, and the processor time that each costs this machine
+    Scale(scale::Scale),
     /// Time from a host that is cut off to its tasks running on other hosts
     Loss(loss::Loss),
     /// Time of a look at what all tasks use, over fake agents (on a test cluster)
@@ -51,6 +55,7 @@ impl Bench {
             Self::Network(network) => network.run(),
             Self::Commit(commit) => block_on(commit.run(target)),
             Self::Lifecycle(lifecycle) => block_on(lifecycle.run(target)),
+            Self::Scale(scale) => block_on(scale.run(target)),
             Self::Loss(loss) => block_on(loss.run(target)),
             Self::Top(top) => block_on(top.run(target)),
             Self::Failover(failover) => block_on(failover.run(target)),

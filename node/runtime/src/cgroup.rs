@@ -1,12 +1,14 @@
 //! The control groups of containers: where the host has them, what the kernel says of one, and taking it away.
 //!
-//! Making a group and setting its limits is libcontainer's task. This module knows the layout (v2, v1, or the hybrid of v1 controllers with
-//! an empty v2 tree), reads out-of-memory kills, kills what is left in a group and removes it. Called by the keeper and the agent.
+//! This module knows the layout (v2, v1, or the hybrid of v1 controllers with an empty v2 tree), makes a group with its limits, reads
+//! out-of-memory kills, kills what is left in a group and removes it. Called by the keeper and the agent.
 
-pub(crate) mod devices;
+mod devices;
+mod entrance;
 mod freezer;
 mod guest;
 mod limits;
+mod make;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -17,6 +19,7 @@ use nix::unistd::Pid;
 use rustix::fs::statfs;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use entrance::Entrance;
 pub(crate) use freezer::Freezer;
 pub(crate) use guest::GuestGroup;
 
@@ -38,7 +41,7 @@ pub enum Layout {
     },
 }
 
-/// Controllers that libcontainer makes groups in.
+/// Controllers in which a container has a group.
 const CONTROLLERS: [&str; 10] = ["cpu", "cpuacct", "cpuset", "devices", "freezer", "hugetlb", "memory", "pids", "perf_event", "blkio"];
 
 impl Layout {
@@ -74,6 +77,11 @@ impl Layout {
             Self::Unified => Some(Path::new(ROOT).join(group.trim_start_matches('/'))),
             Self::Split { .. } => None,
         }
+    }
+
+    /// The folder of a group that has a controller's files; none when the host has no such controller.
+    fn folder(&self, controller: &str, group: &str) -> Option<PathBuf> {
+        Some(Path::new(ROOT).join(self.hierarchy(controller)?).join(group.trim_start_matches('/')))
     }
 
     /// The folder of a controller's hierarchy below the root; none when the host has no such controller.
@@ -147,13 +155,12 @@ fn members(folder: &Path) -> Vec<i32> {
 }
 
 fn remove_tree(folder: &Path) -> io::Result<()> {
-    for child in child_groups(folder) {
-        remove_tree(&child)?;
-    }
-    match std::fs::remove_dir(folder) {
+    let remove = || match std::fs::remove_dir(folder) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),
-    }
+    };
+    // Most have none below them, and to list a group takes longer than to remove it.
+    remove().or_else(|_| child_groups(folder).iter().try_for_each(|child| remove_tree(child)).and_then(|()| remove()))
 }
 
 fn child_groups(folder: &Path) -> Vec<PathBuf> {

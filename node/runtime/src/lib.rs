@@ -1,7 +1,7 @@
 //! Runs the containers of a node.
 //!
 //! [`Runtime`] is what the agent sees; it knows nothing of services, managers or desired states. Two things implement it: the
-//! [`fake`] for simulations and benchmarks, and the embedded runtime (libcontainer in a shim process for each container). Both pass the same conformance suite.
+//! [`fake`] for simulations and benchmarks, and the embedded runtime (a keeper process for each container). Both pass the same conformance suite.
 
 pub mod archive;
 mod async_fd;

@@ -132,7 +132,7 @@ impl Folder {
     pub(crate) fn door(&self) -> PathBuf {
         self.0.join("attach")
     }
-    /// Where the launcher mounts a file system in memory that only it and the container's beginnings see.
+    /// Where the launcher mounts a file system in memory that only it sees.
     pub(crate) fn stage(&self) -> PathBuf {
         self.0.join("stage")
     }
@@ -144,9 +144,13 @@ impl Folder {
     pub(crate) fn values(&self) -> PathBuf {
         self.stage().join("values")
     }
-    /// Its volumes, on the stage.
-    pub(crate) fn volumes(&self) -> PathBuf {
-        self.stage().join("volumes")
+    /// One of its volumes by its place among them, on the stage.
+    pub(crate) fn volume(&self, place: usize) -> PathBuf {
+        self.stage().join(format!("volume-{place}"))
+    }
+    /// What leads to docker's socket, on the stage.
+    pub(crate) fn socket_link(&self) -> PathBuf {
+        self.stage().join("docker.sock")
     }
     /// The data of those that go with it.
     pub(crate) fn own_volumes(&self) -> PathBuf {

@@ -1,19 +1,18 @@
 //! The system-call filter of a container: Docker's default profile, compiled to BPF without a C library.
 //!
-//! `profile` is the tables. This module picks the rules for a capability set, compiles them, and writes them as the OCI section that other
-//! runtimes read (for benchmarks and comparison). Loading the filter is the launcher's last step before the program.
+//! `profile` is the tables, `filter` compiles them. This module picks the rules for a capability set, and writes them as the OCI section that
+//! other runtimes read (for benchmarks and comparison). Loading the filter is the launcher's last step before the program.
 
+mod filter;
 mod profile;
 
 use std::collections::BTreeMap;
+use std::io;
 
-use seccompiler::{
-    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule, TargetArch, sock_filter,
-};
 use serde_json::{Value, json};
 
-use crate::spec::SpecError;
 use crate::spec::capabilities::Capabilities;
+use filter::Verdict;
 use profile::{ALWAYS, ALWAYS_HERE, ALWAYS_NEW, CONDITIONAL, Call, Test, WITH_CAPABILITY};
 
 /// The calls that are allowed whatever their arguments, for a capability set.
@@ -22,49 +21,22 @@ fn plain_calls(capabilities: &Capabilities) -> impl Iterator<Item = &'static Cal
     ALWAYS.iter().chain(ALWAYS_HERE).chain(ALWAYS_NEW).chain(with)
 }
 
-/// Compiles the filter for a capability set.
+/// Holds the calling process, and all that it starts, to the calls of a capability set.
 ///
 /// # Errors
-/// The architecture has no filter, or a rule cannot be expressed: nothing may run then.
-pub(crate) fn program(capabilities: &Capabilities) -> Result<BpfProgram, SpecError> {
-    let failed = |error: &dyn std::fmt::Display| SpecError(format!("cannot make the system-call filter: {error}"));
-    let arch = TargetArch::try_from(std::env::consts::ARCH).map_err(|error| failed(&error))?;
-    let mut rules: BTreeMap<i64, Vec<SeccompRule>> = BTreeMap::new();
-    for ((_, number), tests) in CONDITIONAL {
-        let compiled: Result<Vec<SeccompRule>, seccompiler::BackendError> = tests.iter().map(rule).collect();
-        rules.insert(*number, compiled.map_err(|error| failed(&error))?);
-    }
+/// When the kernel refuses: nothing may run then.
+pub(crate) fn load(capabilities: &Capabilities) -> io::Result<()> {
+    filter::load(&filter::compile(&verdicts(capabilities))?)
+}
+
+/// What is said to each call that is not simply refused.
+fn verdicts(capabilities: &Capabilities) -> BTreeMap<i64, Verdict> {
+    let conditional = CONDITIONAL.iter().map(|((_, number), tests)| (*number, Verdict::AllowIf(tests)));
+    // A library that hears EPERM gives up, one that hears ENOSYS uses `clone`.
+    let mut verdicts: BTreeMap<i64, Verdict> = conditional.chain([(libc::SYS_clone3, Verdict::Refuse(libc::ENOSYS))]).collect();
     // A call that is allowed as it is needs no conditions, also where the table has some.
-    rules.extend(plain_calls(capabilities).map(|(_, number)| (*number, Vec::new())));
-    let refuse = SeccompAction::Errno(libc::EPERM.unsigned_abs());
-    let filter = SeccompFilter::new(rules, refuse, SeccompAction::Allow, arch).map_err(|error| failed(&error))?;
-    let main: BpfProgram = filter.try_into().map_err(|error: seccompiler::BackendError| failed(&error))?;
-    Ok(if capabilities.contains("SYS_ADMIN") { main } else { without_clone3(main) })
-}
-
-fn rule(test: &Test) -> Result<SeccompRule, seccompiler::BackendError> {
-    let (operator, value) = match *test {
-        Test::Equal(value) => (SeccompCmpOp::Eq, value),
-        Test::Below(value) => (SeccompCmpOp::Lt, value),
-        Test::Above(value) => (SeccompCmpOp::Gt, value),
-        Test::Without(mask) => (SeccompCmpOp::MaskedEq(u64::from(mask)), 0),
-    };
-    SeccompRule::new(vec![SeccompCondition::new(0, SeccompCmpArgLen::Dword, operator, u64::from(value))?])
-}
-
-/// Puts "clone3 answers ENOSYS" in front: a library that hears EPERM gives up, one that hears ENOSYS uses `clone`.
-fn without_clone3(main: BpfProgram) -> BpfProgram {
-    let enosys = libc::SECCOMP_RET_ERRNO | libc::ENOSYS.unsigned_abs();
-    // libc's numbers are u32, an instruction's code is u16; all of them are below 256.
-    let code = |parts: u32| u16::try_from(parts).unwrap_or_default();
-    let number = u32::try_from(libc::SYS_clone3).unwrap_or_default();
-    let mut program = vec![
-        sock_filter { code: code(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS), jt: 0, jf: 0, k: 0 },
-        sock_filter { code: code(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K), jt: 0, jf: 1, k: number },
-        sock_filter { code: code(libc::BPF_RET | libc::BPF_K), jt: 0, jf: 0, k: enosys },
-    ];
-    program.extend(main);
-    program
+    verdicts.extend(plain_calls(capabilities).map(|(_, number)| (*number, Verdict::Allow)));
+    verdicts
 }
 
 /// The same rules as the `linux.seccomp` section of an OCI spec.
@@ -110,6 +82,43 @@ mod tests {
         assert!(!has(&admin, "SYS_reboot"));
     }
 
+    /// What a library makes of the same tables: one comparison for each call.
+    fn witness(capabilities: &Capabilities) -> Vec<libc::sock_filter> {
+        use seccompiler::{SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule};
+        let rule = |test: &Test| {
+            let (operator, value) = match *test {
+                Test::Equal(value) => (SeccompCmpOp::Eq, value),
+                Test::Below(value) => (SeccompCmpOp::Lt, value),
+                Test::Above(value) => (SeccompCmpOp::Gt, value),
+                Test::Without(mask) => (SeccompCmpOp::MaskedEq(mask.into()), 0),
+            };
+            SeccompRule::new(vec![SeccompCondition::new(0, SeccompCmpArgLen::Dword, operator, value.into()).unwrap()]).unwrap()
+        };
+        let mut rules: BTreeMap<_, _> =
+            CONDITIONAL.iter().map(|((_, number), tests)| (*number, tests.iter().map(rule).collect())).collect();
+        rules.extend(plain_calls(capabilities).map(|(_, number)| (*number, Vec::new())));
+        let filter = SeccompFilter::new(rules, SeccompAction::Errno(1), SeccompAction::Allow, std::env::consts::ARCH.try_into().unwrap());
+        let program: seccompiler::BpfProgram = filter.unwrap().try_into().unwrap();
+        program.iter().map(|step| libc::sock_filter { code: step.code, jt: step.jt, jf: step.jf, k: step.k }).collect()
+    }
+
+    #[test]
+    fn every_call_gets_the_answer_that_a_library_would_give() {
+        let each = WITH_CAPABILITY.iter().map(|(name, _)| Capabilities::from([*name]));
+        for set in each.chain([Capabilities::new(), crate::spec::capabilities::ALL.into()]) {
+            let (ours, theirs) = (filter::compile(&verdicts(&set)).unwrap(), witness(&set));
+            for number in (0..600).chain([0x4000_0000, 0x4000_0001, u32::MAX]) {
+                for argument in [0, 8, 9, 37, 38, 39, 40, 41, 0x2_0000, 0x2_0008, 0x1000_0011, u32::MAX] {
+                    let is_clone3 = i64::from(number) == libc::SYS_clone3 && !set.contains("SYS_ADMIN");
+                    let wanted =
+                        if is_clone3 { libc::SECCOMP_RET_ERRNO | 38 } else { filter::run(&theirs, filter::ARCH, number, argument) };
+                    assert_eq!(filter::run(&ours, filter::ARCH, number, argument), wanted, "call {number} with {argument:#x} and {set:?}");
+                }
+            }
+            assert_eq!(filter::run(&ours, 0x4000_0003, 1, 0), libc::SECCOMP_RET_KILL_PROCESS, "a call of a 32-bit program");
+        }
+    }
+
     #[test]
     fn every_capability_in_the_table_exists_and_programs_fit() {
         let mut all = Capabilities::new();
@@ -118,7 +127,7 @@ mod tests {
         }
         assert_eq!(all.len(), WITH_CAPABILITY.len());
         for set in [Capabilities::new(), all] {
-            assert!(program(&set).unwrap().len() < 4096);
+            assert!(filter::compile(&verdicts(&set)).unwrap().len() < 200, "the kernel takes its time with each instruction");
         }
     }
 }

@@ -1,8 +1,7 @@
 //! The processes between the agent and its containers. All of them are this program, started once as `shim` and then forked.
 //!
 //! ```text
-//! agent ── spawner ─┬─ keeper (one for each container) ── launcher (ends after the start)
-//!                   │             └─────────────────────── PID 1 of the container
+//! agent ── spawner ─┬─ keeper (one for each container) ── launcher, then PID 1 of the container
 //!                   ├─ prober (one for each probe) ─────── a check inside the container
 //!                   └─ attendant (one for each `exec`) ─── what a user runs inside the container
 //! ```
@@ -11,8 +10,7 @@
 //!   through `/proc/1/exe` cannot be written (CVE-2019-5736). It ends with the agent.
 //! - A *keeper* leads a session of its own and outlives the agent. It is the container's parent: it keeps the log, waits, and writes how
 //!   the container ended. Being a fork that touches little, it shares nearly all of its memory with the other keepers.
-//! - The *launcher* calls libcontainer, which is made for a process that does nothing else: it changes directories, dumpability and
-//!   namespaces of its caller.
+//! - The *launcher* is born in new namespaces, and makes the container around itself.
 //! - A *prober* runs one check inside a running container, kills what is left of it, and ends. An *attendant* does so for what a user runs, and
 //!   kills it when the user is gone.
 //! - *PID 1* is a small init that reaps and forwards signals, or with `--init=false` the program itself.
@@ -21,6 +19,7 @@ mod attach;
 mod copy;
 mod credentials;
 mod exec;
+mod files;
 mod fork;
 mod guest;
 mod init;
@@ -29,14 +28,16 @@ mod landing;
 mod launch;
 mod loopback;
 pub(crate) mod message;
+mod mount;
 mod probe;
 mod program;
 mod root;
 mod slim;
-mod socket_link;
+mod stage;
 mod stdio;
 pub(crate) mod values;
 mod visit;
+mod void;
 mod volumes;
 
 use std::io;
@@ -52,6 +53,7 @@ pub use landing::place;
 
 use keeper::Given;
 use message::{Received, Verb};
+use void::Void;
 
 /// How strongly the kernel spares the spawner and the keepers when memory runs out; the containers themselves have 0.
 const OOM_SCORE: &str = "-900";
@@ -83,23 +85,24 @@ fn spawner() -> io::Result<()> {
     // Keepers are not waited for: the kernel reaps them.
     fork::ignore_children()?;
     nix::sys::prctl::set_name(c"cluster-shim")?;
+    let void = Void::make();
     let agent = std::io::stdin();
     while let Some(received) = message::receive(agent.as_fd())? {
-        fork::child(|| keep(received))?;
+        fork::child(|| keep(received, &void))?;
         // The keeper has its own copies of the descriptors; ours ended with the closure.
     }
     Ok(())
 }
 
-fn keep(Received { request, reply, streams }: Received) -> i32 {
+fn keep(Received { request, reply, streams }: Received, void: &Void) -> i32 {
     let folder = request.folder();
     match (detach(), request.verb) {
         (Err(error), _) => {
             message::reply(&reply, &message::Reply::Failed(format!("cannot start a process beside the agent: {error}")));
             1
         }
-        (Ok(()), Verb::Start(sizes)) => keeper::start(&folder, Given::Values(sizes, streams), reply),
-        (Ok(()), Verb::StartAttached { once }) => keeper::start(&folder, Given::Caller(streams, once), reply),
+        (Ok(()), Verb::Start(sizes)) => keeper::start(&folder, void, Given::Values(sizes, streams), reply),
+        (Ok(()), Verb::StartAttached { once }) => keeper::start(&folder, void, Given::Caller(streams, once), reply),
         (Ok(()), Verb::Adopt) => keeper::adopt(&folder, reply),
         (Ok(()), Verb::Probe(check)) => probe::run(&folder, check, &reply),
         (Ok(()), Verb::Exec(exec)) => exec::run(&folder, &exec, streams, reply),

@@ -1,27 +1,28 @@
-//! From what was asked for and what the image says to an OCI runtime spec. Pure: everything that is read from the host or the root file
-//! system comes in as a value.
+//! From what was asked for and what the image says to all that a container is made of. Pure: everything that is read from the host or the
+//! root file system comes in as a value. The launcher carries it out; `oci` writes it down for other runtimes.
 //!
 //! Defaults are Docker's (capabilities, masked and read-only paths, devices, mounts); `docs/differences.md` lists where they are not.
 
 pub mod capabilities;
 mod devices;
 mod mounts;
+pub(crate) mod oci;
 mod process;
 mod resources;
 mod user;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
-use oci_spec::runtime::{Process, Spec};
+use cluster_types::{HealthSpec, NetworkMode, Shared};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
-use cluster_types::{Guard, HealthSpec, NetworkMode, Shared};
-
-use crate::record::Record;
+use crate::grant::Device;
+use crate::record::{Folder, Record};
 
 pub(crate) use devices::{Rule, rules as device_rules};
-pub(crate) use mounts::{is_volume_name, wanted as wanted_mounts};
+pub(crate) use mounts::{Mount, Source, is_volume_name, wanted as wanted_mounts};
+pub(crate) use process::{Process, process};
 pub(crate) use resources::{CPU_PERIOD, cpu_quota, memory_and_swap, most_processes};
 pub use user::Accounts;
 
@@ -53,81 +54,68 @@ pub struct ImageSettings {
 #[error("{0}")]
 pub struct SpecError(pub String);
 
-/// Paths on the host that are shown inside the container.
-#[derive(Debug, Clone, Copy)]
-pub struct HostPaths<'a> {
-    /// Root file system.
-    pub root: &'a Path,
-    /// Becomes `/etc/hosts`.
-    pub hosts: &'a Path,
-    /// Becomes `/etc/hostname`.
-    pub hostname: &'a Path,
-    /// Becomes `/etc/resolv.conf`.
-    pub resolv_conf: &'a Path,
-    /// Folder with its secrets and configs, by their place in the spec.
-    pub values: &'a Path,
-    /// Folder with its volumes, by their place among them.
-    pub volumes: &'a Path,
+/// A container but for its control group, in the order in which it is made.
+#[derive(Debug)]
+pub(crate) struct Spec {
+    /// Its host name and domain; none where it has its host's.
+    pub(crate) hostname: Option<String>,
+    pub(crate) domain: Option<String>,
+    /// Its `/dev`.
+    pub(crate) dev: Mount,
+    pub(crate) devices: Vec<Device>,
+    /// What the kernel shows.
+    pub(crate) system: Vec<Mount>,
+    pub(crate) sysctls: BTreeMap<String, String>,
+    /// Paths that cannot be written.
+    pub(crate) read_only: &'static [&'static str],
+    /// Paths that show nothing.
+    pub(crate) masked: &'static [&'static str],
+    /// Its three written files, and what was asked for.
+    pub(crate) mounts: Vec<Mount>,
+    pub(crate) is_read_only: bool,
+    pub(crate) process: Process,
 }
 
-/// Builds the runtime spec of a container.
+/// The network namespace of a container.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Network<'a> {
+    Hosts,
+    /// One that is kept at this path.
+    Kept(&'a Path),
+    /// A new one, with nothing but its loopback.
+    Empty,
+}
+
+/// Builds the spec of a container.
 ///
 /// # Errors
 /// An unknown user, group, capability, limit or kernel parameter; nothing to run.
-pub fn build(record: &Record, paths: HostPaths<'_>, accounts: &Accounts) -> Result<Spec, SpecError> {
+pub(crate) fn build(record: &Record, folder: &Folder, accounts: &Accounts) -> Result<Spec, SpecError> {
     let container = &record.config.spec.container;
-    // Where it has its host's name, there is none to set.
-    let name = Some(&record.hostname).filter(|_| !container.isolation.has(Shared::Uts));
-    let spec = json!({
-        "ociVersion": "1.0.2",
-        "root": { "path": paths.root, "readonly": container.read_only },
-        "hostname": name,
-        "domainname": name.and(container.domain.as_ref()),
-        "process": process::process(record, accounts)?,
-        "mounts": mounts::mounts(record, paths)?,
-        "linux": linux(record)?,
-    });
-    serde_json::from_value(spec).map_err(|error| SpecError(format!("the container's spec cannot be expressed: {error}")))
+    let is_named = !container.isolation.has(Shared::Uts);
+    let (masked, read_only) = mounts::guarded(&container.isolation);
+    Ok(Spec {
+        hostname: is_named.then(|| record.hostname.clone()),
+        domain: container.domain.clone().filter(|_| is_named),
+        dev: mounts::dev(),
+        devices: devices::nodes(&record.edits.devices),
+        system: mounts::system(record),
+        sysctls: resources::sysctls(&record.config.spec)?,
+        read_only,
+        masked,
+        mounts: mounts::asked(record, folder)?,
+        is_read_only: container.read_only,
+        process: process(record, accounts)?,
+    })
 }
 
-/// The process alone: what a probe runs as, with another command.
-///
-/// # Errors
-/// As [`build`].
-pub fn process_of(record: &Record, accounts: &Accounts) -> Result<Process, SpecError> {
-    let process = process::process(record, accounts)?;
-    serde_json::from_value(process).map_err(|error| SpecError(format!("the container's process cannot be expressed: {error}")))
-}
-
-fn linux(record: &Record) -> Result<Value, SpecError> {
-    let capabilities = capabilities::of(&record.config.spec.container)?;
-    let isolation = &record.config.spec.container.isolation;
-    let filter = isolation.keeps(Guard::Seccomp).then(|| crate::seccomp::oci_section(&capabilities));
-    let (masked, read_only) = mounts::guarded(isolation);
-    Ok(json!({
-        "namespaces": namespaces(record),
-        "cgroupsPath": record.cgroup,
-        "resources": resources::resources(&record.config.spec.limits, &record.config.standalone.clone().unwrap_or_default(), json!(devices::rules(record))),
-        "devices": devices::nodes(&record.edits.devices),
-        "sysctl": resources::sysctls(&record.config.spec)?,
-        "maskedPaths": masked,
-        "readonlyPaths": read_only,
-        "seccomp": filter,
-        "rootfsPropagation": "private",
-    }))
-}
-
-fn namespaces(record: &Record) -> Value {
-    let isolation = &record.config.spec.container.isolation;
-    let kinds = [("pid", Shared::Pid), ("ipc", Shared::Ipc), ("uts", Shared::Uts), ("cgroup", Shared::Cgroup)];
-    let own = kinds.into_iter().filter(|(_, shared)| !isolation.has(*shared)).map(|(kind, _)| kind);
-    let mut all: Vec<Value> = std::iter::once("mount").chain(own).map(|kind| json!({ "type": kind })).collect();
+/// Which network namespace a container has.
+pub(crate) fn network(record: &Record) -> Network<'_> {
     match (&record.config.spec.network, &record.netns) {
-        (NetworkMode::Host, _) => {}
-        (NetworkMode::Default | NetworkMode::Service(_), Some(path)) => all.push(json!({ "type": "network", "path": path })),
-        (NetworkMode::Default | NetworkMode::Service(_) | NetworkMode::None, _) => all.push(json!({ "type": "network" })),
+        (NetworkMode::Host, _) => Network::Hosts,
+        (NetworkMode::Default | NetworkMode::Service(_), Some(path)) => Network::Kept(path),
+        (NetworkMode::Default | NetworkMode::Service(_) | NetworkMode::None, _) => Network::Empty,
     }
-    Value::Array(all)
 }
 
 #[cfg(test)]

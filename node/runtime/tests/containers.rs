@@ -5,6 +5,7 @@
 mod containers {
     mod attach;
     mod bench;
+    mod compared;
     mod exec;
     pub(crate) mod fixture;
     mod health;
@@ -16,5 +17,6 @@ mod containers {
     mod network;
     mod opened;
     mod survival;
+    mod unified;
     mod volumes;
 }

@@ -1,22 +1,18 @@
 //! `bench lifecycle`: one replica at a time on this host: from the request to `Running` in the cluster's log (docs/performance.md P4), and
 //! from a killed container process to its replacement there (P12). It looks at once whenever the cluster says that something changed.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use cluster_api::pb;
 use cluster_client::{Client, Failure, Target, answer, request_id};
-use cluster_types::{ContainerSpec, RestartPolicy, ServiceMode, ServiceSpec, TaskId, TaskSpec, TaskState};
+use cluster_types::{TaskId, TaskState};
 use futures::StreamExt;
 use serde_json::json;
 
 use super::meter::{line, spread};
-use super::{failed, kill};
+use super::{failed, kill, trial};
 use crate::print;
-
-/// Between two looks for what is left of a service.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 /// Flags of `bench lifecycle`.
 #[derive(Debug, Args)]
@@ -46,7 +42,7 @@ impl Lifecycle {
         for _ in 0..self.rounds {
             let name = format!("bench-{}", request_id());
             let measured = self.round(&client, &name).await;
-            self.remove(&client, name).await?;
+            trial::remove(&client, name, self.patience).await?;
             let (create, replace) = measured?;
             created.push(create);
             replaced.push(replace);
@@ -59,42 +55,13 @@ impl Lifecycle {
 
     async fn round(&self, client: &Client, name: &str) -> Result<(Duration, Duration), Failure> {
         let begun = Instant::now();
-        let request = pb::CreateServiceRequest { spec: Some((&self.service(name)).into()), request_id: request_id(), ..Default::default() };
-        answer(client.control().create_service(request)).await?;
+        trial::create(client, name, &self.image, 1).await?;
         let first = self.until_running(client, name, None).await?;
         let create = begun.elapsed();
         let begun = Instant::now();
         kill(first.pid)?;
         self.until_running(client, name, Some(first.task)).await?;
         Ok((create, begun.elapsed()))
-    }
-
-    fn service(&self, name: &str) -> ServiceSpec {
-        ServiceSpec {
-            name: name.to_owned(),
-            task: TaskSpec {
-                container: ContainerSpec { image: self.image.clone(), ..ContainerSpec::default() },
-                restart: RestartPolicy { delay: Duration::ZERO, ..RestartPolicy::default() },
-                ..TaskSpec::default()
-            },
-            mode: ServiceMode::Replicated { replicas: 1 },
-            ..ServiceSpec::default()
-        }
-    }
-
-    /// Until nothing of it is left: what is cleaned up is not the next round's affair.
-    async fn remove(&self, client: &Client, name: String) -> Result<(), Failure> {
-        let tasks = client.tasks(pb::ListTasksRequest { service: name.clone(), ..Default::default() }).await?;
-        let tasks: BTreeSet<TaskId> = tasks.iter().map(|view| view.task.id).collect();
-        let begun = Instant::now();
-        answer(client.control().remove_service(pb::RemoveServiceRequest { reference: name, request_id: request_id() })).await?;
-        while client.tasks(pb::ListTasksRequest::default()).await?.iter().any(|view| tasks.contains(&view.task.id)) {
-            if begun.elapsed() > self.patience {
-                return Err(failed(format!("tasks of a removed service are still there after {:?}", self.patience)));
-            }
-            tokio::time::sleep(LOOK_AGAIN).await;
-        }
-        Ok(())
     }
 
     /// The replica that runs, when it is another one than `before`.

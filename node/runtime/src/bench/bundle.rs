@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use super::{StartBench, embedded};
-use crate::record::{Record, private_dir};
-use crate::spec::{self, Accounts, HostPaths};
+use crate::record::{Folder, Record, private_dir};
+use crate::spec::{self, Accounts};
 
 /// A directory with `config.json` and the pieces of an overlay.
 pub(super) struct Bundle {
@@ -24,10 +24,8 @@ impl Bundle {
         for file in ["hosts", "hostname", "resolv.conf"] {
             std::fs::write(dir.join(file), "").map_err(|error| error.to_string())?;
         }
-        let (root, hosts, hostname, resolv_conf) = (dir.join("rootfs"), dir.join("hosts"), dir.join("hostname"), dir.join("resolv.conf"));
-        let paths = HostPaths { root: &root, hosts: &hosts, hostname: &hostname, resolv_conf: &resolv_conf, values: &dir, volumes: &dir };
-        let spec = spec::build(&record, paths, &Accounts::default()).map_err(|error| error.to_string())?;
-        spec.save(dir.join("config.json")).map_err(|error| error.to_string())?;
+        let spec = spec::build(&record, &Folder(dir.clone()), &Accounts::default()).map_err(|error| error.to_string())?;
+        std::fs::write(dir.join("config.json"), spec::oci::config(&record, &spec).to_string()).map_err(|error| error.to_string())?;
         let lower: Vec<String> = record.layers.iter().rev().map(|layer| layer.display().to_string()).collect();
         let overlay = format!("lowerdir={},upperdir={d}/upper,workdir={d}/work,volatile", lower.join(":"), d = dir.display());
         Ok(Self { dir, overlay })

@@ -1,5 +1,5 @@
 //! The devices of a group in the unified tree (v2), where the kernel has no controller for them but asks a program: this writes that program,
-//! and hangs it on the group before the first program of a container runs there. Where there are v1 controllers, libcontainer sets the rules.
+//! and hangs it on the group before the first program of a container runs there.
 //!
 //! The kernel gives the program what is to be opened or made, and goes by its answer. It runs the program through its own checks first.
 
@@ -114,7 +114,7 @@ const ALLOW_MULTI: u32 = 2;
 ///
 /// # Errors
 /// When the group is not there, or the kernel takes no such programs.
-pub(crate) fn hold(group: &Path, rules: &[Rule]) -> io::Result<()> {
+pub(super) fn hold(group: &Path, rules: &[Rule]) -> io::Result<()> {
     let (instructions, license) = (program(rules), c"GPL");
     let load = Load {
         kind: TYPE_CGROUP_DEVICE,

@@ -2,9 +2,9 @@
 
 use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use super::{Layout, ROOT};
+use super::Layout;
 
 /// See the module.
 #[derive(Debug, Clone)]
@@ -16,7 +16,7 @@ pub(crate) struct Freezer {
 impl Layout {
     /// What freezes a group; nothing where the host has no such controller.
     pub(crate) fn freezer(&self, group: &str) -> Option<Freezer> {
-        let folder = Path::new(ROOT).join(self.hierarchy("freezer")?).join(group.trim_start_matches('/'));
+        let folder = self.folder("freezer", group)?;
         Some(Freezer { folder, is_unified: *self == Self::Unified })
     }
 }

@@ -3,13 +3,12 @@
 //! With v1 only one hierarchy gets a group of its own, the freezer where there is one; in the others a guest is in its container's group,
 //! and so held to the container's limits everywhere.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use nix::poll::poll;
 
-use super::{Layout, ROOT, child_groups, kill_tree};
+use super::{Entrance, Layout, ROOT, child_groups, kill_tree};
 
 /// Names of groups below the container's begin so, and the PID of who attends the guest follows.
 const CHECK: &str = "probe-";
@@ -21,8 +20,7 @@ const PAUSE_MS: u8 = 10;
 /// A group for one guest.
 pub(crate) struct GuestGroup {
     folder: PathBuf,
-    /// The files that a process joins its groups by. Opened here: inside the container they cannot be.
-    joins: Vec<File>,
+    entrance: Entrance,
 }
 
 impl Layout {
@@ -33,7 +31,7 @@ impl Layout {
     pub(crate) fn check_group(&self, container: &str) -> io::Result<GuestGroup> {
         let own = self.own_hierarchy().join(container.trim_start_matches('/'));
         for earlier in child_groups(&own).into_iter().filter(|folder| is_check(folder)) {
-            GuestGroup { folder: earlier, joins: Vec::new() }.end();
+            GuestGroup { folder: earlier, entrance: Entrance::default() }.end();
         }
         self.guest_group(container, CHECK)
     }
@@ -54,8 +52,7 @@ impl Layout {
             fs::create_dir(&folder)?;
         }
         let others = self.folders(container).into_iter().filter(|other| *other != own);
-        let joins = [folder.clone()].into_iter().chain(others).map(|dir| File::options().write(true).open(dir.join("cgroup.procs")));
-        Ok(GuestGroup { joins: joins.collect::<io::Result<_>>()?, folder })
+        Ok(GuestGroup { entrance: self.entrance([folder.clone()].into_iter().chain(others))?, folder })
     }
 
     fn own_hierarchy(&self) -> PathBuf {
@@ -75,8 +72,7 @@ impl Layout {
 impl GuestGroup {
     /// Moves the calling process into it.
     pub(crate) fn join(&self) -> io::Result<()> {
-        // 0 is the writer itself, also where it is not known by the number that it has here.
-        self.joins.iter().try_for_each(|mut file| file.write_all(b"0"))
+        self.entrance.enter()
     }
 
     /// Kills what is in it now.

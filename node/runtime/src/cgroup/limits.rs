@@ -1,30 +1,39 @@
-//! Changes the limits of a group that has processes. Those of a new one are libcontainer's to set.
+//! The limits of a group: which file takes what, in either version of control groups.
 
-use std::path::Path;
 use std::{fs, io};
 
 use cluster_types::Limits;
+use cluster_types::limits::PIDS_MAX;
 
-use super::{Layout, ROOT};
+use super::Layout;
 use crate::Standalone;
 use crate::spec::{CPU_PERIOD, cpu_quota, memory_and_swap, most_processes};
 
 impl Layout {
-    /// See the module.
+    /// Changes the limits of a group that has some.
     pub(crate) fn limit(&self, group: &str, limits: &Limits, more: &Standalone) -> io::Result<()> {
-        let write = |(file, value): &(&str, String)| {
-            let controller = file.split('.').next().and_then(|controller| self.hierarchy(controller)).unwrap_or_default();
-            let path = Path::new(ROOT).join(controller).join(group.trim_start_matches('/')).join(file);
-            // A host may count no swap.
-            if (file.contains(".memsw.") || file.contains(".swap.")) && !path.exists() {
-                return Ok(());
-            }
-            fs::write(&path, value).map_err(|error| io::Error::new(error.kind(), format!("{file}: {error}")))
-        };
         let files = files(*self == Self::Unified, limits, more);
         // Memory may never be more than memory and swap, so which of the two has to go first depends on the old values.
-        let refused: Vec<_> = files.iter().filter(|file| write(file).is_err()).collect();
-        refused.into_iter().try_for_each(write)
+        let refused: Vec<_> = files.iter().filter(|file| self.write(group, file).is_err()).collect();
+        refused.into_iter().try_for_each(|file| self.write(group, file))
+    }
+
+    /// Gives a new group its limits: what it has anyway is not written.
+    pub(super) fn limit_new(&self, group: &str, limits: &Limits, more: &Standalone) -> io::Result<()> {
+        let free = files(*self == Self::Unified, &Limits { pids: PIDS_MAX, ..Limits::default() }, &Standalone::default());
+        // Nobody asked for the usual number of processes, so a host that cannot count them may go without.
+        let is_needed = |file: &&(&str, String)| !free.contains(file) && (file.0 != "pids.max" || limits.pids > 0 || self.has("pids"));
+        files(*self == Self::Unified, limits, more).iter().filter(is_needed).try_for_each(|file| self.write(group, file))
+    }
+
+    fn write(&self, group: &str, (file, value): &(&str, String)) -> io::Result<()> {
+        let path = self.folder(file.split('.').next().unwrap_or_default(), group).map(|folder| folder.join(file));
+        match path.filter(|path| path.exists()) {
+            Some(path) => fs::write(path, value).map_err(|error| io::Error::new(error.kind(), format!("{file}: {error}"))),
+            // A host may count no swap.
+            None if file.contains(".memsw.") || file.contains(".swap.") => Ok(()),
+            None => Err(io::Error::new(io::ErrorKind::Unsupported, format!("the control groups of this host have no {file}"))),
+        }
     }
 }
 

@@ -1,7 +1,10 @@
 //! The few operations on processes that the compiler cannot check, each with the reason why it is sound here.
 
+use std::fs::File;
 use std::io;
+use std::os::fd::{AsRawFd as _, BorrowedFd};
 
+use nix::sched::CloneFlags;
 use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction};
 use nix::unistd::{ForkResult, Pid, fork};
 
@@ -21,8 +24,72 @@ pub(super) fn child(body: impl FnOnce() -> i32) -> io::Result<Pid> {
     #[expect(unsafe_code, reason = "fork has no safe form")]
     match unsafe { fork() }? {
         ForkResult::Parent { child } => Ok(child),
-        ForkResult::Child => exit_now(std::panic::catch_unwind(std::panic::AssertUnwindSafe(body)).unwrap_or(70)),
+        ForkResult::Child => end_with(body),
     }
+}
+
+/// Ends a forked process with a result. No panic goes on into what its parent was doing.
+pub(super) fn end_with(body: impl FnOnce() -> i32) -> ! {
+    exit_now(std::panic::catch_unwind(std::panic::AssertUnwindSafe(body)).unwrap_or(70))
+}
+
+/// What `clone3` is told (`struct clone_args`).
+#[repr(C)]
+#[derive(Default)]
+struct Birth {
+    flags: u64,
+    ids: [u64; 3],
+    exit_signal: u64,
+    stack_and_more: [u64; 5],
+    group: u64,
+}
+
+/// `CLONE_INTO_CGROUP`.
+const INTO_GROUP: u64 = 1 << 33;
+
+/// Forks into new namespaces, and into a group of the unified tree. The result is the child, or none in the child.
+pub(super) fn split(namespaces: CloneFlags, group: Option<&File>) -> io::Result<Option<Pid>> {
+    let (flags, exit_signal) = (u64::from(namespaces.bits().cast_unsigned()), u64::from(libc::SIGCHLD.cast_unsigned()));
+    // SAFETY: as for `child`. Without a stack of its own the child goes on with a copy of this one.
+    #[expect(unsafe_code, reason = "the C library's fork takes no flags")]
+    let result = unsafe {
+        match group.map(|group| u64::from(group.as_raw_fd().cast_unsigned())) {
+            Some(group) => {
+                let birth = Birth { flags: flags | INTO_GROUP, exit_signal, group, ..Birth::default() };
+                libc::syscall(libc::SYS_clone3, &raw const birth, size_of::<Birth>())
+            }
+            None => libc::syscall(libc::SYS_clone, flags | exit_signal, 0, 0, 0, 0),
+        }
+    };
+    match i32::try_from(result) {
+        Ok(0) => Ok(None),
+        Ok(child @ 1..) => Ok(Some(Pid::from_raw(child))),
+        _ => Err(io::Error::last_os_error()),
+    }
+}
+
+/// As [`child`], for a body that executes a program. The child borrows this process's memory until then, so none is copied and thrown away.
+pub(super) fn to_execute(body: impl Fn() -> i32) -> io::Result<Pid> {
+    let mut stack = vec![0; 256 << 10];
+    let flags = CloneFlags::CLONE_VM | CloneFlags::CLONE_VFORK;
+    // SAFETY: this process has one thread, which stands still until the child has executed or ended. The body does not recurse, so the stack is
+    // far more than it needs.
+    #[expect(unsafe_code, reason = "clone has no safe form")]
+    Ok(unsafe { nix::sched::clone(Box::new(|| end_with(&body)), &mut stack, flags, Some(libc::SIGCHLD)) }?)
+}
+
+/// Closes all descriptors but the standard streams and these. Only for a process that never returns to their owners.
+pub(super) fn close_all_but(kept: &[BorrowedFd<'_>]) -> io::Result<()> {
+    let mut kept: Vec<u32> = kept.iter().map(|fd| fd.as_raw_fd().cast_unsigned()).chain([2, u32::MAX]).collect();
+    kept.sort_unstable();
+    for (first, last) in kept.windows(2).map(|pair| (pair[0] + 1, pair[1] - 1)).filter(|(first, last)| first <= last) {
+        // SAFETY: none of them is used from here on.
+        #[expect(unsafe_code, reason = "descriptors are closed behind the backs of their owners")]
+        if unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) } != 0 {
+            return Err(io::Error::last_os_error());
+        }
+    }
+    Ok(())
 }
 
 /// Ends this process without running what the parent registered for its exit.
@@ -47,9 +114,17 @@ pub(super) fn default_signal(signal: Signal) -> io::Result<()> {
 /// Gives every signal its default effect: an agent that was started in the background of a script ignores some, and what is ignored stays
 /// so in every program that comes after.
 pub(super) fn default_signals() {
-    for signal in Signal::iterator().filter(|signal| !matches!(signal, Signal::SIGKILL | Signal::SIGSTOP)) {
-        // Known signals that can be set: this cannot fail.
-        let _ = default_signal(signal);
+    // What the kernel takes for the default effect, without flags or mask.
+    let default = [0_u64; 4];
+    for number in 1..=64 {
+        // SAFETY: the action outlives the call, and names no code of ours. The two signals that cannot be set are refused.
+        #[expect(
+            unsafe_code,
+            reason = "the C library refuses the signals that it keeps for itself, and its `posix_spawn` leaves them ignored"
+        )]
+        unsafe {
+            libc::syscall(libc::SYS_rt_sigaction, number, &raw const default, 0, size_of::<u64>())
+        };
     }
 }
 

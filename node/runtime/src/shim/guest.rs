@@ -11,21 +11,18 @@ use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
-use cluster_types::Ulimit;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::{CloneFlags, setns};
-use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::signal::SigSet;
 use nix::unistd::Pid;
 use rustix::fs::{Mode, OFlags};
 use rustix::pipe::{PipeFlags, pipe_with};
 
-use super::credentials::Credentials;
-use super::{fork, init, program, root};
+use super::{credentials, fork, init, program, root, stdio};
 use crate::cgroup::GuestGroup;
 use crate::process_id::ProcessId;
 use crate::record::{self, Folder, Record, Started};
-use crate::spec;
+use crate::spec::{self, Process};
 
 /// Longest wait at once; the caller looks again.
 const LONG: Duration = Duration::from_secs(60);
@@ -48,14 +45,11 @@ impl House {
     }
 
     /// What a process with this program is to be.
-    pub(super) fn credentials(&self, args: &[String]) -> io::Result<Credentials> {
+    pub(super) fn credentials(&self, args: &[String]) -> io::Result<Process> {
         let folder = format!("/proc/{}/root", self.init.pid);
         let root = rustix::fs::open(folder, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
-        let process = spec::process_of(&self.record, &root::accounts(root.as_fd())).map_err(io::Error::other)?;
-        let container = &self.record.config.spec.container;
-        let mut credentials = Credentials::of(&process, container).map_err(io::Error::other)?;
-        credentials.args = args.to_vec();
-        Ok(credentials)
+        let process = spec::process(&self.record, &root::accounts(root.as_fd())).map_err(io::Error::other)?;
+        Ok(Process { args: args.to_vec(), ..process })
     }
 }
 
@@ -72,7 +66,7 @@ pub(super) struct Streams<'a> {
 /// See the module.
 pub(super) struct Guest<'a> {
     pub(super) house: &'a House,
-    pub(super) credentials: Credentials,
+    pub(super) credentials: Process,
     pub(super) group: GuestGroup,
 }
 
@@ -112,19 +106,18 @@ impl Guest<'_> {
             | CloneFlags::CLONE_NEWUTS
             | CloneFlags::CLONE_NEWCGROUP;
         setns(&self.house.process, all)?;
-        if let Some(input) = streams.input {
-            nix::unistd::dup2_stdin(input)?;
+        match streams.input {
+            Some(input) => nix::unistd::dup2_stdin(input)?,
+            // The host's `/dev/null` must not come in: root in there could change its owner and mode.
+            None => nix::unistd::dup2_stdin(rustix::pipe::pipe()?.0)?,
         }
         if streams.terminal {
             rustix::process::ioctl_tiocsctty(streams.output)?;
-            self.credentials.own(streams.output)?;
+            stdio::own(streams.output, self.credentials.uid)?;
         }
         nix::unistd::dup2_stdout(streams.output)?;
         nix::unistd::dup2_stderr(streams.errors)?;
-        for limit in &self.house.record.config.spec.container.ulimits {
-            set(limit)?;
-        }
-        self.credentials.apply()?;
+        credentials::apply(&self.credentials)?;
         fork::default_signals();
         Ok(SigSet::empty().thread_set_mask()?)
     }
@@ -144,44 +137,5 @@ pub(super) fn wait<const N: usize>(fds: [(BorrowedFd<'_>, PollFlags); N], time: 
     match poll(&mut fds, time) {
         Ok(_) | Err(nix::errno::Errno::EINTR) => Ok(fds.map(|fd| fd.any().unwrap_or(false))),
         Err(error) => Err(error.into()),
-    }
-}
-
-fn set(limit: &Ulimit) -> io::Result<()> {
-    resource(&limit.name).map_or(Ok(()), |resource| Ok(setrlimit(resource, limit.soft, limit.hard)?))
-}
-
-/// A limit by its name in a spec.
-fn resource(name: &str) -> Option<Resource> {
-    Some(match name {
-        "as" => Resource::RLIMIT_AS,
-        "core" => Resource::RLIMIT_CORE,
-        "cpu" => Resource::RLIMIT_CPU,
-        "data" => Resource::RLIMIT_DATA,
-        "fsize" => Resource::RLIMIT_FSIZE,
-        "locks" => Resource::RLIMIT_LOCKS,
-        "memlock" => Resource::RLIMIT_MEMLOCK,
-        "msgqueue" => Resource::RLIMIT_MSGQUEUE,
-        "nice" => Resource::RLIMIT_NICE,
-        "nofile" => Resource::RLIMIT_NOFILE,
-        "nproc" => Resource::RLIMIT_NPROC,
-        "rss" => Resource::RLIMIT_RSS,
-        "rtprio" => Resource::RLIMIT_RTPRIO,
-        "rttime" => Resource::RLIMIT_RTTIME,
-        "sigpending" => Resource::RLIMIT_SIGPENDING,
-        "stack" => Resource::RLIMIT_STACK,
-        _ => return None,
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use cluster_types::linux::ULIMITS;
-
-    use super::*;
-
-    #[test]
-    fn every_limit_has_a_number() {
-        assert!(ULIMITS.iter().all(|name| resource(name).is_some()));
     }
 }

@@ -1,107 +1,66 @@
-//! PID 1 of a container, and the last steps before its program. libcontainer calls this inside the finished container.
+//! PID 1 of a container, and the last steps before its program. The launcher calls this inside the finished container.
 //!
 //! As init it runs the program as its child, passes every signal on to it, reaps whatever is orphaned, and ends with the program's code:
 //! the kernel then kills what is left. Otherwise the program becomes PID 1 itself.
 
-use std::collections::HashMap;
-use std::io::Write;
-use std::os::fd::OwnedFd;
-use std::rc::Rc;
+use std::os::fd::{AsFd as _, OwnedFd};
 
-use libcontainer::workload::{Executor, ExecutorError, ExecutorSetEnvsError, ExecutorValidationError};
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
-use oci_spec::runtime::Spec;
 
-use super::credentials::Credentials;
-use super::{fork, program, slim, stdio};
+use super::launch::LaunchError;
+use super::{credentials, fork, program, slim, stdio};
+use crate::spec::Process;
 
 /// Exit code when the container could not be made what it has to be, as docker uses it.
 pub(crate) const NOT_STARTED: i32 = 128;
 
-/// The executor that libcontainer runs.
-#[derive(Debug, Clone)]
-pub(super) struct Init {
-    credentials: Rc<Credentials>,
-    as_init: bool,
-    /// Closed by a successful exec; otherwise the reason is written here.
-    status: Rc<OwnedFd>,
-    /// Where its terminal is handed out, if it has one.
-    console: Option<Rc<OwnedFd>>,
-}
-
-/// Why the program did not start, as it came through the status pipe.
-pub(super) struct StartFailure(pub(super) String);
-
-impl Init {
-    pub(super) fn new(credentials: Credentials, as_init: bool, status: OwnedFd, console: Option<OwnedFd>) -> Self {
-        Self { credentials: Rc::new(credentials), as_init, status: Rc::new(status), console: console.map(Rc::new) }
+/// Runs the program. `keeper` hears why it did not start; through `console` its terminal is handed out, if it has one.
+pub(super) fn run(process: &Process, as_init: bool, keeper: &OwnedFd, console: Option<&OwnedFd>) -> i32 {
+    let terminal = match console.map(|console| stdio::make_terminal(console, process.uid)).transpose() {
+        Ok(terminal) => terminal,
+        Err(error) => return report(keeper, format!("cannot make its terminal: {error}"), NOT_STARTED),
+    };
+    // Before any path of the user's is followed: each descriptor of the host is a way there through `/proc` (CVE-2024-21626).
+    let kept: Vec<_> = std::iter::once(keeper).chain(&terminal).map(|kept| kept.as_fd()).collect();
+    if let Err(error) = fork::close_all_but(&kept).and_then(|()| credentials::apply(process)) {
+        return report(keeper, format!("cannot give the process its user and privileges: {error}"), NOT_STARTED);
     }
-
-    fn run(&self) -> i32 {
-        let terminal = match self.console.as_ref().map(|console| stdio::make_terminal(console, &self.credentials)).transpose() {
-            Ok(terminal) => terminal,
-            Err(error) => return self.report(&format!("cannot make its terminal: {error}"), NOT_STARTED),
-        };
-        if let Err(error) = self.credentials.apply() {
-            return self.report(&format!("cannot give the process its user and privileges: {error}"), NOT_STARTED);
-        }
-        if !self.as_init {
-            return self.execute(terminal.as_ref());
-        }
-        // What `ps` in the container shows.
-        let _ = nix::sys::prctl::set_name(c"init");
-        let all = SigSet::all();
-        if all.thread_block().is_err() {
-            return self.report("cannot block signals", NOT_STARTED);
-        }
-        match fork::child(|| self.execute(terminal.as_ref())) {
-            Ok(program) => attend(program, all),
-            Err(error) => self.report(&format!("cannot fork: {error}"), NOT_STARTED),
-        }
+    let execute = || execute(process, terminal.as_ref(), keeper);
+    if !as_init {
+        return execute();
     }
-
-    /// Becomes the program.
-    fn execute(&self, terminal: Option<&OwnedFd>) -> i32 {
-        if let Some(Err(error)) = terminal.map(stdio::enter_terminal) {
-            return self.report(&format!("cannot use its terminal: {error}"), NOT_STARTED);
-        }
-        // Rust ignores SIGPIPE, the keeper blocks SIGCHLD, the init blocks all: the program starts with none of that.
-        fork::default_signals();
-        let _ = SigSet::empty().thread_set_mask();
-        let failure = program::execute(&self.credentials.args, &self.credentials.env);
-        self.report(&failure.reason, failure.code)
-    }
-
-    fn report(&self, reason: &str, code: i32) -> i32 {
-        if let Ok(pipe) = self.status.try_clone() {
-            let _ = std::fs::File::from(pipe).write_all(reason.as_bytes());
-        }
-        code
+    // What `ps` in the container shows.
+    let _ = nix::sys::prctl::set_name(c"init");
+    let all = SigSet::all();
+    match all.thread_block().map_err(Into::into).and_then(|()| fork::to_execute(execute)) {
+        Ok(program) => attend(program, all),
+        Err(error) => report(keeper, format!("cannot fork: {error}"), NOT_STARTED),
     }
 }
 
-impl Executor for Init {
-    fn exec(&self, _: &Spec) -> Result<(), ExecutorError> {
-        fork::exit_now(self.run())
+/// Becomes the program.
+fn execute(process: &Process, terminal: Option<&OwnedFd>, keeper: &OwnedFd) -> i32 {
+    if let Some(Err(error)) = terminal.map(stdio::enter_terminal) {
+        return report(keeper, format!("cannot use its terminal: {error}"), NOT_STARTED);
     }
+    // Rust ignores SIGPIPE, the keeper blocks SIGCHLD, the init blocks all: the program starts with none of that.
+    fork::default_signals();
+    let _ = SigSet::empty().thread_set_mask();
+    let failure = program::execute(&process.args, &process.env);
+    report(keeper, failure.reason, failure.code)
+}
 
-    /// Everything was checked when the spec was made; the program is looked up by the user who runs it.
-    fn validate(&self, _: &Spec) -> Result<(), ExecutorValidationError> {
-        Ok(())
-    }
-
-    /// The environment goes to the program only, not into this process.
-    fn setup_envs(&self, _: HashMap<String, String>) -> Result<(), ExecutorSetEnvsError> {
-        Ok(())
-    }
+fn report(keeper: &OwnedFd, reason: String, code: i32) -> i32 {
+    LaunchError::Rejected(reason).tell(keeper);
+    code
 }
 
 /// The life of the init: system calls only. It holds no memory but its stack, for there is one in every container.
 fn attend(program: Pid, all: SigSet) -> ! {
-    // Also the status pipe: its end tells the launcher that the program runs. Nothing else is needed any more.
-    close_everything();
+    // The end of its socket tells the keeper that the program runs. The streams stay: a keeper that takes over finds the log's pipes here.
+    let _ = fork::close_all_but(&[]);
     slim::slim_without_heap(|| {
         loop {
             match fork::wait_for_signal(&all) {
@@ -126,13 +85,4 @@ fn reap(program: Pid) -> Option<i32> {
             Ok(_) => {}
         }
     }
-}
-
-fn close_everything() {
-    // The streams stay open: a keeper that takes over finds the log's pipes here.
-    // SAFETY: nothing in this process uses a descriptor above 2 from here on, and nothing that owns one is dropped: it ends with `_exit`.
-    #[expect(unsafe_code, reason = "descriptors are closed behind the backs of their owners")]
-    unsafe {
-        libc::close_range(3, libc::c_uint::MAX, 0)
-    };
 }

@@ -15,9 +15,11 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 
 use super::attach::Attached;
+use super::launch::{Launch, LaunchError, failed};
 use super::message::{self, Reply};
+use super::slim;
 use super::stdio::{self, Ours};
-use super::{fork, launch, slim};
+use super::void::Void;
 use crate::log::writer::LogWriter;
 use crate::process_id::ProcessId;
 use crate::record::{self, Exit, Folder, Record, Started};
@@ -37,70 +39,74 @@ pub(super) enum Given {
 }
 
 /// Starts the container in a folder and stays with it. The result is the keeper's own exit code.
-pub(super) fn start(folder: &Folder, given: Given, reply: OwnedFd) -> i32 {
-    match try_start(folder, given, reply) {
-        Ok(()) => 0,
-        Err((error, reply)) => {
-            message::reply(&reply, &Reply::Failed(format!("cannot start the container: {error}")));
-            1
-        }
-    }
-}
-
-fn try_start(folder: &Folder, given: Given, reply: OwnedFd) -> Result<(), (io::Error, OwnedFd)> {
+pub(super) fn start(folder: &Folder, void: &Void, given: Given, reply: OwnedFd) -> i32 {
     let prepared = || {
         let lock = lock(folder)?;
         if folder.state().exists() {
             return Err(io::Error::other("it was started before"));
         }
         let record: Record = record::load(&folder.container())?.ok_or_else(|| io::Error::other("there is no container.json"))?;
-        let streams = stdio::connect(&record.config.spec.container)?;
-        Ok((lock, Attached::new(folder), streams, record, rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?, child_signals()?))
+        Ok((lock, stdio::connect(&record.config.spec.container)?, record, child_signals()?))
     };
-    let (lock, mut attached, (mut ours, mut theirs, terminal), record, (pid_reader, pid_writer), children) = match prepared() {
+    let (lock, (mut ours, mut streams, terminal), record, children) = match prepared() {
         Ok(prepared) => prepared,
-        Err(error) => return Err((error, reply)),
+        Err(error) => {
+            message::reply(&reply, &Reply::Failed(format!("cannot start the container: {error}")));
+            return 1;
+        }
     };
-    let (sizes, contents) = match given {
+    let mut attached = Attached::new(folder);
+    let values = match given {
         Given::Values(sizes, contents) => (sizes, contents),
-        Given::Caller(mut streams, once) => {
-            if let Some(input) = streams.first_mut().filter(|_| once && ours.input.is_some()) {
+        Given::Caller(mut callers, once) => {
+            if let Some((input, theirs)) = callers.first_mut().zip(streams.input.as_mut()).filter(|_| once) {
                 // The keeper is left with a pipe that nobody writes to.
-                std::mem::swap(input, &mut theirs.input);
+                std::mem::swap(input, theirs);
                 ours.input = None;
             }
-            attached.admit_first(streams);
+            attached.admit_first(callers);
             Default::default()
         }
     };
-    // Moved into the launcher, so that no end of theirs stays here.
-    let launcher = fork::child(|| launch::run(folder, &record, (&sizes, contents), theirs, &pid_writer, &reply));
-    if let Err(error) = launcher {
-        return Err((error, reply));
-    }
-    drop((lock, reply, pid_writer));
-    let init = read_pid(pid_reader);
-    let ours = match &terminal {
-        Some(comes) => ours.with_terminal(comes),
+    let (init, answer) = launch(Launch { folder, record: &record, void, values, streams });
+    message::reply(&reply, &answer);
+    drop((lock, reply));
+    let Some(init) = init else { return 1 };
+    let ours = match terminal {
+        Some(comes) => ours.with_terminal(&comes),
         None => ours,
     };
-    drop(terminal);
     let mut keeper = Keeper::new(folder, &record, ours, attached);
-    match init {
-        Some(init) => {
-            keeper.log = log(folder, &record);
-            keeper.keep_child(init, &children);
-        }
-        // The launcher has said why; what it left is taken away.
-        None => {
-            while waitpid(None, None).is_ok() {}
-            keeper.remove_cgroup();
-        }
-    }
-    Ok(())
+    keeper.log = log(folder, &record);
+    keeper.keep_child(init, &children);
+    0
 }
 
-/// Says that a start is under way. The launcher inherits the lock and the keeper lets it go, so it is open once the launcher has ended.
+/// The container's PID 1, if it came to exist, and what the agent is told. Nothing is left of one that did not.
+fn launch(launch: Launch<'_>) -> (Option<Pid>, Reply) {
+    let (folder, record) = (launch.folder, launch.record);
+    let made = launch
+        .begin()
+        .and_then(|launcher| launcher.made().and_then(|()| announce(folder, launcher.pid)).map(|started| (launcher, started)));
+    match made {
+        Ok((launcher, started)) => (Some(launcher.pid), launcher.run().map_or_else(Reply::from, |()| Reply::Started(started))),
+        Err(error) => {
+            while waitpid(None, None).is_ok() {}
+            remove_cgroup(record);
+            (None, error.into())
+        }
+    }
+}
+
+/// Writes the state: from here on the container exists.
+fn announce(folder: &Folder, init: Pid) -> Result<Started, LaunchError> {
+    let identify = |pid: Pid| ProcessId::of(pid.as_raw()).map_err(failed("find the container's process"));
+    let started = Started { keeper: identify(Pid::this())?, init: identify(init)?, at: now_ns() / 1_000_000 };
+    record::save(&folder.state(), &started, false).map_err(failed("write the container's state"))?;
+    Ok(started)
+}
+
+/// Says that a start is under way.
 fn lock(folder: &Folder) -> io::Result<File> {
     let file = File::open(folder.lock())?;
     rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)?;
@@ -140,13 +146,6 @@ fn child_signals() -> io::Result<SignalFd> {
     set.add(Signal::SIGCHLD);
     set.thread_block()?;
     Ok(SignalFd::with_flags(&set, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)?)
-}
-
-/// The PID of the container's PID 1, as the launcher tells it; none when it failed before.
-fn read_pid(pipe: OwnedFd) -> Option<Pid> {
-    let mut bytes = [0; 4];
-    File::from(pipe).read_exact(&mut bytes).ok()?;
-    Some(Pid::from_raw(i32::from_ne_bytes(bytes)))
 }
 
 struct Keeper<'a> {
@@ -233,7 +232,7 @@ impl<'a> Keeper<'a> {
             log.finish(now_ns(), self.record.config.standalone.is_some());
         }
         let oom = code != 0 && self.record.layout.oom_kills(&self.record.cgroup) > 0;
-        self.remove_cgroup();
+        remove_cgroup(self.record);
         let exit = Exit { code, oom, at: now_ns() / 1_000_000, error };
         // Without this file the agent reports an unknown end: it is all that can be done on a full disk.
         let _ = record::save(&self.folder.exit(), &exit, true);
@@ -245,16 +244,16 @@ impl<'a> Keeper<'a> {
         let mut fds: Vec<PollFd<'_>> = readers.map(|reader| PollFd::new(reader.as_fd(), PollFlags::POLLIN)).collect();
         poll(&mut fds, PollTimeout::ZERO).is_ok_and(|ready| ready > 0)
     }
+}
 
-    /// The kernel may take a moment to let go of a group whose processes just ended.
-    fn remove_cgroup(&self) {
-        for _ in 0..50 {
-            if self.record.layout.remove(&self.record.cgroup).is_ok() {
-                return;
-            }
-            self.record.layout.kill(&self.record.cgroup);
-            let _ = poll(&mut [], 10_u8);
+/// The kernel may take a moment to let go of a group whose processes just ended.
+fn remove_cgroup(record: &Record) {
+    for _ in 0..50 {
+        if record.layout.remove(&record.cgroup).is_ok() {
+            return;
         }
+        record.layout.kill(&record.cgroup);
+        let _ = poll(&mut [], 10_u8);
     }
 }
 

@@ -1,16 +1,15 @@
-//! Looks where mounts would land, before any is made: an image's links may lead elsewhere than a path reads.
+//! Where things land in a container's files: an image's links may lead elsewhere than a path reads. Called by the launcher.
 //!
-//! libcontainer makes links and devices in `dev` by their paths, while the host's files are still in reach: were `dev` a link, they would
-//! come to lie in the host's folders. And nothing may cover what the kernel shows in `proc` and `sys`. Called by the launcher.
+//! Links are followed here, the place is judged, and then it is opened without following any. So a link that another container puts into a shared
+//! volume meanwhile fails the start, and leads nowhere. Nothing may cover what the kernel shows in `proc` and `sys`.
 
 use std::ffi::{OsStr, OsString};
-use std::os::fd::BorrowedFd;
+use std::io;
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
-use cluster_types::{Mount, ValueMount};
-use oci_spec::runtime::{LinuxDevice, Spec};
-use rustix::fs::{AtFlags, FileType, readlinkat, statat};
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, mkdirat, mknodat, openat2, readlinkat, statat};
 use rustix::io::Errno;
 
 /// Where the runtime mounts file systems of its own.
@@ -18,8 +17,8 @@ const SYSTEM: [&str; 3] = ["dev", "proc", "sys"];
 /// Links that the kernel follows in one path.
 const LINKS: usize = 40;
 
-/// Refuses a root whose system folders are no plain ones, and mounts that would land on them. Says where the mounts land.
-pub(super) fn check(root: BorrowedFd<'_>, mounts: &[Mount], values: &[ValueMount]) -> Result<Vec<PathBuf>, String> {
+/// Refuses a root whose system folders are no plain ones.
+pub(super) fn check(root: BorrowedFd<'_>) -> Result<(), String> {
     for name in SYSTEM {
         match statat(root, name, AtFlags::SYMLINK_NOFOLLOW) {
             Err(Errno::NOENT) => {}
@@ -28,28 +27,57 @@ pub(super) fn check(root: BorrowedFd<'_>, mounts: &[Mount], values: &[ValueMount
             Err(error) => return Err(format!("cannot look at the image's /{name}: {error}")),
         }
     }
-    let targets = mounts.iter().map(|mount| &mount.target);
-    let mut places = Vec::new();
-    for target in targets.chain(values.iter().map(|value| &value.target)) {
-        let place = place(root, Path::new(target)).map_err(|error| format!("cannot follow the mount target `{target}`: {error}"))?;
-        if place == Path::new("dev") || place.starts_with("proc") || place.starts_with("sys") {
-            return Err(format!("the mount target `{target}` is /{} in this image: nothing can be mounted there", place.display()));
-        }
-        places.push(place);
-    }
-    Ok(places)
+    Ok(())
 }
 
-/// Leaves out the devices that would be made in what is mounted: there they would come to lie in a folder of the host or in a volume, and
-/// whoever writes there could lead them elsewhere. The container sees what is mounted.
-pub(super) fn keep_out(spec: &mut Spec, places: &[PathBuf]) {
-    let is_free = |device: &LinuxDevice| {
-        let path = device.path().strip_prefix("/").unwrap_or(device.path());
-        !places.iter().any(|place| path.starts_with(place))
-    };
-    if let Some(devices) = spec.linux_mut().as_mut().and_then(|linux| linux.devices_mut().as_mut()) {
-        devices.retain(is_free);
+/// Where a mount that was asked for lands, unless nothing may be mounted there.
+pub(super) fn of_mount(root: BorrowedFd<'_>, target: &str) -> Result<PathBuf, String> {
+    let place = place(root, Path::new(target)).map_err(|error| format!("cannot follow the mount target `{target}`: {error}"))?;
+    if ["", "dev"].map(Path::new).contains(&place.as_path()) || place.starts_with("proc") || place.starts_with("sys") {
+        return Err(format!("the mount target `{target}` is /{} in this image: nothing can be mounted there", place.display()));
     }
+    Ok(place)
+}
+
+/// Opens a place, which has no link on its way.
+pub(super) fn open(root: BorrowedFd<'_>, place: &Path) -> Result<OwnedFd, Errno> {
+    let place = if place.as_os_str().is_empty() { Path::new(".") } else { place };
+    openat2(root, place, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS)
+}
+
+/// Opens a place. Where it is missing it is made, with the folders above it.
+pub(super) fn ensure(root: BorrowedFd<'_>, place: &Path, is_folder: bool) -> io::Result<OwnedFd> {
+    match open(root, place) {
+        Err(Errno::NOENT) => {}
+        other => return Ok(other?),
+    }
+    let (parent, name) = parent(root, place)?;
+    let made = match is_folder {
+        true => mkdirat(parent.as_fd(), name, Mode::from_raw_mode(0o755)),
+        false => mknodat(parent.as_fd(), name, FileType::RegularFile, Mode::from_raw_mode(0o644), 0),
+    };
+    match made {
+        // In a volume, another container may have been faster.
+        Ok(()) | Err(Errno::EXIST) => Ok(open(root, place)?),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// The folder of a place, made where it is missing, and its name there.
+pub(super) fn parent<'a>(root: BorrowedFd<'_>, place: &'a Path) -> io::Result<(OwnedFd, &'a OsStr)> {
+    let (parent, name) = place.parent().zip(place.file_name()).ok_or(Errno::INVAL)?;
+    Ok((ensure(root, parent, true)?, name))
+}
+
+/// Makes a folder where it is missing, wherever its path leads.
+pub(super) fn ensure_dir(root: BorrowedFd<'_>, path: &str) -> io::Result<()> {
+    let folder = ensure(root, &place(root, Path::new(path))?, true)?;
+    if is_folder(&folder)? { Ok(()) } else { Err(Errno::NOTDIR.into()) }
+}
+
+/// Whether what is open is a folder.
+pub(super) fn is_folder(open: &OwnedFd) -> io::Result<bool> {
+    Ok(FileType::from_raw_mode(rustix::fs::fstat(open)?.st_mode) == FileType::Directory)
 }
 
 /// Where a path leads inside the root, relative to it. What is missing there leads where it reads.

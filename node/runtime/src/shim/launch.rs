@@ -1,26 +1,29 @@
-//! The launcher: makes a container with libcontainer and starts its program. Runs in a process of its own that ends afterwards.
+//! The launcher: a process that is born in new namespaces, makes a container around itself, and becomes its PID 1. Called by the keeper.
+//!
+//! It tells its keeper when the container is made, and waits. The keeper writes down that it exists, and only then its program runs: nothing
+//! runs that an agent could not find. A launcher whose keeper has died ends.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::io;
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 
-use cluster_types::{MountKind, NetworkMode};
-use libcontainer::container::Container;
-use libcontainer::container::builder::ContainerBuilder;
-use libcontainer::syscall::syscall::SyscallType;
+use cluster_types::Shared;
+use nix::sched::{CloneFlags, setns, unshare};
+use nix::unistd::Pid;
 
-use super::credentials::Credentials;
-use super::init::{Init, StartFailure};
 use super::message::{self, Reply};
 use super::stdio::Theirs;
 use super::values::Contents;
-use super::{landing, loopback, root, socket_link, values, volumes};
-use crate::cgroup;
-use crate::process_id::ProcessId;
-use crate::record::{self, Folder, Record, Started};
-use crate::spec::{self, HostPaths, SpecError};
+use super::void::Void;
+use super::{files, fork, init, landing, loopback, root, stage, values, volumes};
+use crate::docker_socket;
+use crate::record::{Folder, Record};
+use crate::spec::{self, Network, Process, Spec, SpecError};
+
+/// Longest reason that a launcher gives, in bytes.
+const REASON: usize = 2048;
+/// What a launcher or its keeper says when all is well so far.
+const GO_ON: &[u8] = b"+";
 
 /// Why a container did not start.
 #[derive(Debug, thiserror::Error)]
@@ -39,157 +42,170 @@ impl From<SpecError> for LaunchError {
     }
 }
 
+impl From<LaunchError> for Reply {
+    fn from(error: LaunchError) -> Self {
+        match error {
+            LaunchError::Rejected(reason) => Self::Rejected(reason),
+            LaunchError::Failed(reason) => Self::Failed(reason),
+        }
+    }
+}
+
+impl LaunchError {
+    /// Tells the keeper, if he still listens.
+    pub(super) fn tell(&self, keeper: &OwnedFd) {
+        let packet = format!("{}{self}", if matches!(self, Self::Rejected(_)) { 'R' } else { 'F' });
+        let _ = message::post(keeper.as_fd(), packet.as_bytes(), &[]);
+    }
+}
+
 /// Names what was being done when a call failed.
-fn failed<E: std::fmt::Display>(what: &'static str) -> impl FnOnce(E) -> LaunchError {
+pub(super) fn failed<E: std::fmt::Display>(what: &'static str) -> impl FnOnce(E) -> LaunchError {
     move |error| LaunchError::Failed(format!("cannot {what}: {error}"))
 }
 
-/// Starts the container, tells the keeper its PID and the agent the outcome. The result is the launcher's exit code.
-pub(super) fn run(folder: &Folder, record: &Record, values: Sent<'_>, given: Theirs, pid_pipe: &OwnedFd, agent: &OwnedFd) -> i32 {
-    let outcome = launch(folder, record, values, given, pid_pipe);
-    let code = i32::from(outcome.is_err());
-    let answer = match outcome {
-        Ok(started) => Reply::Started(started),
-        Err(LaunchError::Rejected(reason)) => Reply::Rejected(reason),
-        Err(LaunchError::Failed(reason)) => Reply::Failed(reason),
-    };
-    message::reply(agent, &answer);
-    code
+/// What a container is made of.
+pub(super) struct Launch<'a> {
+    pub(super) folder: &'a Folder,
+    pub(super) record: &'a Record,
+    pub(super) void: &'a Void,
+    /// How long the contents of its secrets and configs are, and the file with them.
+    pub(super) values: (Vec<usize>, Vec<OwnedFd>),
+    pub(super) streams: Theirs,
 }
 
-fn launch(folder: &Folder, record: &Record, values: Sent<'_>, given: Theirs, pid_pipe: &OwnedFd) -> Result<Started, LaunchError> {
-    check_mount_sources(record)?;
-    let root_fd = root::mount(folder, record).map_err(failed("mount the root file system"))?;
-    let container = &record.config.spec.container;
-    let places = landing::check(root_fd.as_fd(), &spec::wanted_mounts(record), &container.values).map_err(LaunchError::Rejected)?;
-    let variables = unpack(folder, record, root_fd.as_fd(), values)?;
-    let accounts = root::accounts(root_fd.as_fd());
-    let paths = HostPaths {
-        root: &folder.root(),
-        hosts: &folder.hosts(),
-        hostname: &folder.hostname(),
-        resolv_conf: &folder.resolv_conf(),
-        values: &folder.values(),
-        volumes: &folder.volumes(),
-    };
-    let mut spec = spec::build(record, paths, &accounts)?;
-    landing::keep_out(&mut spec, &places);
-    let mut credentials = Credentials::take_from(&mut spec, &record.config.spec.container)?;
-    credentials.add(variables);
-    root::ensure_dir(root_fd.as_fd(), &credentials.dir)
-        .map_err(|error| LaunchError::Rejected(format!("cannot use `{}` as the working directory: {error}", credentials.dir)))?;
-    drop(root_fd);
-    spec.save(folder.stage().join("config.json")).map_err(failed("write the container's spec"))?;
-    let (status_reader, status_writer) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC).map_err(failed("make a pipe"))?;
-    let Theirs { input, output, console } = given;
-    let init = Init::new(credentials, record.config.spec.container.init, status_writer, console);
-    let mut container = create(folder, record, input, output, init)?;
-    let started = announce(&container, folder, pid_pipe)?;
-    let network = || match &record.config.spec.network {
-        NetworkMode::None => loopback::bring_up(started.init).map_err(failed("bring the container's loopback up")),
-        NetworkMode::Default | NetworkMode::Host | NetworkMode::Service(_) => Ok(()),
-    };
-    hold_devices(record)
-        .and_then(|()| network())
-        .and_then(|()| socket_link::mount(folder, record, started.init).map_err(failed("give it docker's socket")))
-        .and_then(|()| container.start().map_err(|error| LaunchError::Failed(explain(&error))))
-        .inspect_err(|_| {
-            started.init.signal(libc::SIGKILL);
-        })?;
-    drop(container);
-    match StartFailure::read(status_reader) {
-        None => Ok(started),
-        Some(failure) => Err(LaunchError::Rejected(failure.0)),
+/// A launcher, as its keeper has it.
+pub(super) struct Launcher {
+    pub(super) pid: Pid,
+    socket: OwnedFd,
+}
+
+impl Launcher {
+    /// Waits until the container is made.
+    pub(super) fn made(&self) -> Result<(), LaunchError> {
+        self.hear()?
+            .then_some(())
+            .ok_or_else(|| LaunchError::Failed("it was killed while it was made: is its memory limit too low?".to_owned()))
+    }
+
+    /// Lets its program run, and waits until that is executed: the socket closes by itself then.
+    pub(super) fn run(self) -> Result<(), LaunchError> {
+        message::post(self.socket.as_fd(), GO_ON, &[]).map_err(failed("reach its first process"))?;
+        self.hear().map(drop)
+    }
+
+    /// Whether it is still there.
+    fn hear(&self) -> Result<bool, LaunchError> {
+        let mut packet = [0; REASON];
+        let (length, _) = message::collect(self.socket.as_fd(), &mut packet).map_err(failed("hear of its first process"))?;
+        match &packet[..length] {
+            [b'R', reason @ ..] => Err(LaunchError::Rejected(String::from_utf8_lossy(reason).into_owned())),
+            [b'F', reason @ ..] => Err(LaunchError::Failed(String::from_utf8_lossy(reason).into_owned())),
+            word => Ok(word == GO_ON),
+        }
     }
 }
 
-/// Where no controller does it, a program of the kernel holds the container to its devices: before its own program runs.
-fn hold_devices(record: &Record) -> Result<(), LaunchError> {
-    let Some(group) = record.layout.unified(&record.cgroup) else { return Ok(()) };
-    cgroup::devices::hold(&group, &spec::device_rules(record)).map_err(failed("hold it to its devices"))
-}
-
-/// How long the contents of its secrets and configs are, and the file with them.
-pub(super) type Sent<'a> = (&'a [usize], Vec<OwnedFd>);
-
-/// Writes its secrets and configs, and what its new volumes begin with; the result is what its process gets of them. The file with all of them is closed here: the container's processes must
-/// not come by it.
-fn unpack(folder: &Folder, record: &Record, root: BorrowedFd<'_>, (sizes, file): Sent<'_>) -> Result<Vec<String>, LaunchError> {
-    let contents = Contents::of(&record.config.spec.container.values, sizes, file).map_err(failed("read its secrets and configs"))?;
-    values::unpack(&folder.values(), &contents).map_err(failed("give it its secrets and configs"))?;
-    volumes::stage(folder, record, root, &contents)?;
-    contents.variables().map_err(failed("give it its secrets"))
-}
-
-/// A bind mount whose source is missing would be reported by libcontainer without its name.
-fn check_mount_sources(record: &Record) -> Result<(), LaunchError> {
-    for mount in &spec::wanted_mounts(record) {
-        match &mount.kind {
-            MountKind::Bind { source } if !Path::new(source).exists() => {
-                return Err(LaunchError::Rejected(format!("invalid mount: the bind source path does not exist: {source}")));
+impl Launch<'_> {
+    /// Makes the control group and the launcher.
+    pub(super) fn begin(self) -> Result<Launcher, LaunchError> {
+        let Record { layout, cgroup, .. } = self.record;
+        layout.make(self.record).map_err(failed("make its control group"))?;
+        // To fill a volume is none of the container's work, and must not meet its limits.
+        let group = layout.unified(cgroup).filter(|_| !stage::is_needed(self.record)).map(File::open);
+        let group = group.transpose().map_err(failed("open its control group"))?;
+        let (socket, keeper) = message::pair().map_err(failed("make a socket"))?;
+        match fork::split(self.namespaces(), group.as_ref()).map_err(failed("make its first process"))? {
+            Some(pid) => Ok(Launcher { pid, socket }),
+            None => {
+                drop(socket);
+                fork::end_with(|| self.run(group.is_some(), &keeper))
             }
-            MountKind::Bind { .. } | MountKind::Tmpfs { .. } | MountKind::Volume(_) => {}
         }
     }
-    Ok(())
-}
 
-fn create(folder: &Folder, record: &Record, input: OwnedFd, output: [OwnedFd; 2], init: Init) -> Result<Container, LaunchError> {
-    let [stdout, stderr] = output;
-    // A short name and a relative place: both end up in the path of a socket, which may have 107 characters.
-    ContainerBuilder::new("c".to_owned(), SyscallType::default())
-        .with_root_path(folder.stage())
-        .and_then(|builder| {
-            builder
-                .with_executor(init)
-                .with_stdin(input)
-                .with_stdout(stdout)
-                .with_stderr(stderr)
-                .as_init(folder.stage())
-                .with_systemd(false)
-                .as_sibling(true)
-                .with_detach(true)
-                .build()
-        })
-        .map_err(|error| LaunchError::Failed(format!("cannot create the container {}: {}", record.config.name, explain(&error))))
-}
-
-/// Writes the state and tells the keeper: from here on the container exists.
-fn announce(container: &Container, folder: &Folder, pid_pipe: &OwnedFd) -> Result<Started, LaunchError> {
-    let pid = container.pid().ok_or_else(|| LaunchError::Failed("libcontainer told no PID".to_owned()))?.as_raw();
-    let told = pid_pipe.try_clone().and_then(|pipe| File::from(pipe).write_all(&pid.to_ne_bytes()));
-    told.map_err(failed("reach the keeper"))?;
-    let identify = |pid| ProcessId::of(pid).map_err(failed("find the container's process"));
-    let keeper = identify(nix::unistd::getppid().as_raw())?;
-    let at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-    let started = Started { keeper, init: identify(pid)?, at: u64::try_from(at).unwrap_or(u64::MAX) };
-    record::save(&folder.state(), &started, false).map_err(failed("write the container's state"))?;
-    Ok(started)
-}
-
-/// The whole chain of causes: libcontainer's outermost errors say little.
-fn explain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(inner) = cause {
-        let inner_text = inner.to_string();
-        if !text.contains(&inner_text) {
-            text = format!("{text}: {inner_text}");
-        }
-        cause = inner.source();
+    /// Those that it is born in. Its mounts and its control groups come later.
+    fn namespaces(&self) -> CloneFlags {
+        let isolation = &self.record.config.spec.container.isolation;
+        let kinds =
+            [(Shared::Pid, CloneFlags::CLONE_NEWPID), (Shared::Ipc, CloneFlags::CLONE_NEWIPC), (Shared::Uts, CloneFlags::CLONE_NEWUTS)];
+        kinds.into_iter().filter(|(shared, _)| !isolation.has(*shared)).map(|(_, flag)| flag).collect()
     }
-    text
+
+    /// The life of the launcher. The result is the container's exit code.
+    fn run(mut self, is_in_group: bool, keeper: &OwnedFd) -> i32 {
+        let process = match self.make(is_in_group) {
+            Ok(process) => process,
+            Err(error) => {
+                error.tell(keeper);
+                return init::NOT_STARTED;
+            }
+        };
+        let answer = message::post(keeper.as_fd(), GO_ON, &[]).and_then(|()| message::collect(keeper.as_fd(), &mut [0]));
+        if !matches!(answer, Ok((1, _))) {
+            return init::NOT_STARTED;
+        }
+        // It closes all descriptors, so their owners must never be dropped.
+        fork::exit_now(init::run(&process, self.record.config.spec.container.init, keeper, self.streams.console.as_ref()))
+    }
+
+    fn make(&mut self, is_in_group: bool) -> Result<Process, LaunchError> {
+        let Record { layout, cgroup, config, .. } = self.record;
+        // What can look into this process could use its descriptors of the host.
+        nix::sys::prctl::set_dumpable(false).and_then(|()| nix::unistd::setsid()).map_err(failed("set its first process apart"))?;
+        let (root, spec) = self.gather()?;
+        let groups =
+            layout.entrance(layout.folders(cgroup).into_iter().filter(|_| !is_in_group)).map_err(failed("open its control group"))?;
+        std::fs::write("/proc/self/oom_score_adj", spec.process.oom_score.to_string()).map_err(failed("set its OOM score"))?;
+        enter_network(spec::network(self.record)).map_err(failed("enter its network"))?;
+        name(&spec).map_err(failed("give it its host name"))?;
+        let null = files::enter(self.void, root.as_fd(), &spec)?;
+        groups.enter().map_err(failed("enter its control group"))?;
+        if !config.spec.container.isolation.has(Shared::Cgroup) {
+            unshare(CloneFlags::CLONE_NEWCGROUP).map_err(failed("hide the other control groups"))?;
+        }
+        self.streams.take(&null, spec.process.uid).map_err(failed("give it its streams"))?;
+        Ok(spec.process)
+    }
+
+    /// What is done while the host's files and network are still in reach.
+    fn gather(&mut self) -> Result<(OwnedFd, Spec), LaunchError> {
+        let is_staged = stage::is_needed(self.record);
+        if is_staged {
+            stage::enter(self.folder).map_err(failed("mount a file system in memory"))?;
+        }
+        let root = root::make(self.folder, self.record, is_staged).map_err(failed("mount the root file system"))?;
+        landing::check(root.as_fd()).map_err(LaunchError::Rejected)?;
+        let mut spec = spec::build(self.record, self.folder, &root::accounts(root.as_fd()))?;
+        spec.process.add(self.unpack(root.as_fd())?);
+        let dir = &spec.process.dir;
+        landing::ensure_dir(root.as_fd(), dir)
+            .map_err(|error| LaunchError::Rejected(format!("cannot use `{dir}` as the working directory: {error}")))?;
+        Ok((root, spec))
+    }
+
+    /// Puts its secrets, configs and volumes on the stage; the result is what its process gets of them as variables.
+    fn unpack(&mut self, root: BorrowedFd<'_>) -> Result<Vec<String>, LaunchError> {
+        let ((sizes, file), wanted) = (std::mem::take(&mut self.values), &self.record.config.spec.container.values);
+        let contents = Contents::of(wanted, &sizes, file).map_err(failed("read its secrets and configs"))?;
+        values::unpack(&self.folder.values(), &contents).map_err(failed("give it its secrets and configs"))?;
+        volumes::stage(self.folder, self.record, root, &contents)?;
+        if self.record.docker_socket.is_some() {
+            std::os::unix::fs::symlink(docker_socket::inside(), self.folder.socket_link()).map_err(failed("give it docker's socket"))?;
+        }
+        contents.variables().map_err(failed("give it its secrets"))
+    }
 }
 
-impl StartFailure {
-    /// Waits until the program was executed (the pipe closes by itself) or could not be.
-    fn read(pipe: OwnedFd) -> Option<Self> {
-        let mut text = String::new();
-        let read: io::Result<usize> = File::from(pipe).read_to_string(&mut text);
-        match read {
-            Ok(0) => None,
-            Ok(_) => Some(Self(text)),
-            Err(error) => Some(Self(format!("the start was not confirmed: {error}"))),
-        }
+fn enter_network(network: Network<'_>) -> io::Result<()> {
+    match network {
+        Network::Hosts => Ok(()),
+        Network::Kept(path) => Ok(setns(File::open(path)?, CloneFlags::CLONE_NEWNET)?),
+        Network::Empty => unshare(CloneFlags::CLONE_NEWNET).map_err(io::Error::from).and_then(|()| loopback::bring_up()),
     }
+}
+
+fn name(spec: &Spec) -> rustix::io::Result<()> {
+    spec.hostname.iter().try_for_each(|name| rustix::system::sethostname(name.as_bytes()))?;
+    spec.domain.iter().try_for_each(|name| rustix::system::setdomainname(name.as_bytes()))
 }

@@ -3,15 +3,10 @@
 use std::io;
 use std::os::fd::AsRawFd;
 
-use nix::sched::{CloneFlags, setns};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
 
-use crate::process_id::ProcessId;
-
-/// Brings it up. The calling process stays in the container's network: only a launcher, which ends soon, may do this.
-pub(super) fn bring_up(init: ProcessId) -> io::Result<()> {
-    let process = init.open().ok_or_else(|| io::Error::other("the container has ended"))?;
-    setns(&process, CloneFlags::CLONE_NEWNET)?;
+/// Brings up that of the calling process.
+pub(super) fn bring_up() -> io::Result<()> {
     let any = socket(AddressFamily::Inet, SockType::Datagram, SockFlag::SOCK_CLOEXEC, None)?;
     let flags = i16::try_from(libc::IFF_UP | libc::IFF_RUNNING).map_err(io::Error::other)?;
     let mut request = libc::ifreq { ifr_name: [0; libc::IFNAMSIZ], ifr_ifru: libc::__c_anonymous_ifr_ifru { ifru_flags: flags } };

@@ -7,7 +7,9 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 use std::path::PathBuf;
 
 use cluster_types::Check;
-use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, UnixAddr, recvmsg, sendmsg};
+use nix::sys::socket::{
+    AddressFamily, ControlMessage, ControlMessageOwned, MsgFlags, SockFlag, SockType, UnixAddr, recvmsg, sendmsg, socketpair,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::archive::Copy;
@@ -73,6 +75,11 @@ pub(crate) fn send(spawner: BorrowedFd<'_>, request: &Request, reply: &OwnedFd, 
     let packet = serde_json::to_vec(request).map_err(io::Error::other)?;
     let fds: Vec<BorrowedFd<'_>> = std::iter::once(reply).chain(streams).map(AsFd::as_fd).collect();
     post(spawner, &packet, &fds)
+}
+
+/// Two ends for packets.
+pub(crate) fn pair() -> io::Result<(OwnedFd, OwnedFd)> {
+    Ok(socketpair(AddressFamily::Unix, SockType::SeqPacket, None, SockFlag::SOCK_CLOEXEC)?)
 }
 
 /// Sends a packet with descriptors.

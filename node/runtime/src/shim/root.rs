@@ -1,4 +1,4 @@
-//! The root file system of a container: an overlay of the image's layers, mounted where only the launcher and the container see it.
+//! The root file system of a container: an overlay of the image's layers.
 //!
 //! Everything inside is hostile: paths are resolved by the kernel with the root as their root (`openat2`), and only plain files are read.
 
@@ -9,11 +9,11 @@ use std::os::fd::{BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{CWD, FileType, Mode, OFlags, ResolveFlags, fstat, mkdirat, openat2};
+use rustix::fs::{CWD, FileType, Mode, OFlags, ResolveFlags, fstat, openat2};
 use rustix::io::Errno;
-use rustix::mount::{MountFlags, MountPropagationFlags, MoveMountFlags, mount_change, move_mount};
-use rustix::thread::{UnshareFlags, unshare_unsafe};
+use rustix::mount::{MountFlags, MoveMountFlags, move_mount};
 
+use super::{mount, stage};
 use crate::overlay;
 use crate::record::{Folder, Record, private_dir};
 use crate::spec::Accounts;
@@ -24,30 +24,37 @@ const MAX_ACCOUNT_FILE: u64 = 1 << 20;
 /// How often a path is resolved that others' mounts keep from being resolved.
 const TRIES: usize = 100;
 
-/// Enters a mount namespace of its own and mounts the container's root there. Nothing is left to clean up when all its processes ended.
-pub(super) fn mount(folder: &Folder, record: &Record) -> io::Result<OwnedFd> {
-    // SAFETY: unsharing the mount namespace changes no memory; this process has one thread.
-    #[expect(unsafe_code, reason = "unshare is unsafe for the sake of flags that are not used here")]
-    unsafe { unshare_unsafe(UnshareFlags::NEWNS) }?;
-    // What is mounted here must not be seen outside; what the host mounts or takes away later may come in.
-    mount_change("/", MountPropagationFlags::REC | MountPropagationFlags::DOWNSTREAM)?;
+/// The container's root, as a mount that has no place yet.
+pub(super) fn make(folder: &Folder, record: &Record, is_staged: bool) -> io::Result<OwnedFd> {
+    let layers = prepare(folder, record)?;
+    match overlay::stack(&layers, &folder.upper(), &folder.work(), record.config.is_lasting()) {
+        // The older way to mount one needs a place: see `mount_stacked`.
+        Err(Errno::INVAL) if is_staged => mount::again(on_stage(folder, record)?),
+        Err(Errno::INVAL) => stage::enter(folder).and_then(|()| make(folder, record, true)),
+        other => Ok(other?),
+    }
+}
+
+/// Mounts the container's root on the stage.
+pub(super) fn on_stage(folder: &Folder, record: &Record) -> io::Result<OwnedFd> {
+    private_dir(&folder.root())?;
+    mount_stacked(&prepare(folder, record)?, &folder.upper(), &folder.work(), &folder.root(), record.config.is_lasting())?;
+    Ok(rustix::fs::open(folder.root(), OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?)
+}
+
+/// Makes the folders of the overlay, and names its layers.
+fn prepare(folder: &Folder, record: &Record) -> io::Result<Vec<PathBuf>> {
     // An earlier mount may have left its mark there, over which the kernel mounts nothing.
     let _ = record.config.standalone.as_ref().map(|_| std::fs::remove_dir_all(folder.work()));
-    for dir in [folder.upper(), folder.work(), folder.stage()] {
-        private_dir(&dir)?;
-    }
-    // What only the start needs is never written to the disk: files that come and go cost a file system more than all the rest.
-    rustix::mount::mount("tmpfs", folder.stage(), "tmpfs", MountFlags::NOSUID | MountFlags::NODEV, c"mode=0700,size=4m")?;
-    private_dir(&folder.root())?;
+    private_dir(&folder.upper())?;
+    private_dir(&folder.work())?;
     // The upper folder's mode is that of the root directory inside.
     rustix::fs::chmod(folder.upper(), Mode::from_raw_mode(0o755))?;
     if record.config.standalone.is_some() {
         // It is there from the second start on, or the container has put something else in its place.
         let _ = File::create_new(folder.upper().join(DOCKER_MARK.trim_start_matches('/')));
     }
-    let layers = lower_dirs(folder, &record.layers)?;
-    mount_stacked(&layers, &folder.upper(), &folder.work(), &folder.root(), record.config.is_lasting())?;
-    Ok(rustix::fs::open(folder.root(), OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?)
+    lower_dirs(folder, &record.layers)
 }
 
 /// The layers with the topmost first; an image without any has an empty one.
@@ -105,25 +112,6 @@ fn read_text(root: BorrowedFd<'_>, path: &str) -> String {
         Ok(_) => String::from_utf8_lossy(&bytes).into_owned(),
         Err(_) => String::new(),
     }
-}
-
-/// Makes a directory inside the root where it is missing, as docker does for a working directory.
-pub(super) fn ensure_dir(root: BorrowedFd<'_>, path: &str) -> io::Result<()> {
-    let mut reached = String::new();
-    let mut parent = root.try_clone_to_owned()?;
-    for part in path.split('/').filter(|part| !part.is_empty() && *part != ".") {
-        reached.push('/');
-        reached.push_str(part);
-        let next = match open_dir(root, &reached) {
-            Err(Errno::NOENT) => {
-                mkdirat(&parent, part, Mode::from_raw_mode(0o755))?;
-                open_dir(root, &reached)?
-            }
-            other => other?,
-        };
-        parent = next;
-    }
-    Ok(())
 }
 
 /// A folder inside the root, wherever links in there lead.

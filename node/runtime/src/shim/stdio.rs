@@ -9,13 +9,11 @@ use std::os::fd::{AsFd, AsRawFd as _, OwnedFd};
 
 use cluster_types::ContainerSpec;
 use nix::mount::MsFlags;
-use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
 use rustix::fs::{FileType, Mode, OFlags};
 use rustix::pipe::{PipeFlags, pipe_with};
 use rustix::process::{PidfdGetfdFlags, pidfd_getfd};
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, unlockpt};
 
-use super::credentials::Credentials;
 use super::message;
 use crate::process_id::ProcessId;
 use crate::terminal::{USUAL, resize};
@@ -37,8 +35,9 @@ pub(super) struct Ours {
 
 /// What the container is given.
 pub(super) struct Theirs {
-    pub(super) input: OwnedFd,
-    pub(super) output: [OwnedFd; 2],
+    /// Without one it reads nothing.
+    pub(super) input: Option<OwnedFd>,
+    output: [OwnedFd; 2],
     /// Through this it hands its terminal out.
     pub(super) console: Option<OwnedFd>,
 }
@@ -48,12 +47,12 @@ pub(super) fn connect(container: &ContainerSpec) -> io::Result<(Ours, Theirs, Op
     let ((out_reader, out_writer), (err_reader, err_writer)) = (output()?, output()?);
     let (input, their_input) = if container.interactive && !container.tty {
         let (writer, reader) = input()?;
-        (Some(writer), reader)
+        (Some(writer), Some(reader))
     } else {
-        (None, File::open("/dev/null")?.into())
+        (None, None)
     };
     let (comes, console) = if container.tty {
-        let (ours, theirs) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, SockFlag::SOCK_CLOEXEC)?;
+        let (ours, theirs) = message::pair()?;
         (Some(ours), Some(theirs))
     } else {
         (None, None)
@@ -78,6 +77,21 @@ fn input() -> io::Result<(File, OwnedFd)> {
 fn both_ways(end: &OwnedFd) -> io::Result<OwnedFd> {
     let path = format!("/proc/self/fd/{}", end.as_raw_fd());
     Ok(rustix::fs::open(path, OFlags::RDWR | OFlags::CLOEXEC, Mode::empty())?)
+}
+
+impl Theirs {
+    /// Makes them the streams of the calling process. `null` is the container's own: root in there could change owner and mode of the host's.
+    pub(super) fn take(&self, null: &OwnedFd, user: u32) -> io::Result<()> {
+        self.input.iter().chain(&self.output).try_for_each(|pipe| own(pipe, user))?;
+        nix::unistd::dup2_stdin(self.input.as_ref().unwrap_or(null))?;
+        nix::unistd::dup2_stdout(&self.output[0])?;
+        Ok(nix::unistd::dup2_stderr(&self.output[1])?)
+    }
+}
+
+/// Makes a pipe or a terminal a user's: programs open it again by its name.
+pub(super) fn own(stream: impl AsFd, user: u32) -> io::Result<()> {
+    std::os::unix::fs::fchown(stream, Some(user), None)
 }
 
 impl Ours {
@@ -117,12 +131,12 @@ fn pipe_of(init: ProcessId, number: u8, way: OFlags) -> Option<File> {
 }
 
 /// Makes the terminal of a container, in its PID 1, and hands it out. The container's end.
-pub(super) fn make_terminal(console: &OwnedFd, credentials: &Credentials) -> io::Result<OwnedFd> {
+pub(super) fn make_terminal(console: &OwnedFd, user: u32) -> io::Result<OwnedFd> {
     let ours = rustix::fs::open(PTMX, OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC, Mode::empty())?;
     unlockpt(&ours)?;
     let theirs = ioctl_tiocgptpeer(&ours, OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC)?;
     resize(&ours, USUAL);
-    credentials.own(theirs.as_fd())?;
+    own(&theirs, user)?;
     File::create(CONSOLE)?;
     let found = format!("/proc/self/fd/{}", theirs.as_raw_fd());
     nix::mount::mount(Some(found.as_str()), CONSOLE, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;

@@ -9,16 +9,17 @@ use rustix::fs::OFlags;
 use rustix::mount::{MountFlags, mount_bind_recursive, mount_remount};
 
 use super::values::Contents;
-use super::{root, volumes};
+use super::{landing, root, stage, volumes};
 use crate::record::{self, Folder, Record};
 use crate::spec;
 
 /// Makes them the root of the calling process. All of it is gone with that.
 pub(super) fn enter(folder: &Folder) -> io::Result<()> {
     let record: Record = record::load(&folder.container())?.ok_or_else(|| io::Error::other("the container is gone"))?;
-    let root = root::mount(folder, &record)?;
+    stage::enter(folder)?;
+    let root = root::on_stage(folder, &record)?;
     volumes::stage(folder, &record, root.as_fd(), &Contents::of(&[], &[], Vec::new())?).map_err(io::Error::other)?;
-    let mut volumes = (0..).map(|place: usize| folder.volumes().join(place.to_string()));
+    let mut volumes = (0..).map(|place| folder.volume(place));
     for mount in spec::wanted_mounts(&record) {
         let source = match &mount.kind {
             MountKind::Bind { source } => Some(PathBuf::from(source)),
@@ -37,7 +38,7 @@ pub(super) fn enter(folder: &Folder) -> io::Result<()> {
 /// A single file is seen only where the container has run with it.
 fn bind(root: BorrowedFd<'_>, source: &Path, mount: &Mount) -> io::Result<()> {
     if source.is_dir() {
-        root::ensure_dir(root, &mount.target)?;
+        landing::ensure_dir(root, &mount.target)?;
     }
     let open = || root::open_in(root, &mount.target, OFlags::PATH | OFlags::CLOEXEC);
     let (Ok(target), true) = (open(), source.is_dir() || source.is_file()) else { return Ok(()) };

@@ -29,7 +29,7 @@ pub(super) fn stage(folder: &Folder, record: &Record, root: BorrowedFd<'_>, cont
     let mounts = spec::wanted_mounts(record);
     for (place, (mount, volume)) in mounts.iter().filter_map(of).enumerate() {
         let failed = |error: io::Error| LaunchError::Failed(format!("volume {}: {error}", name(volume, mount)));
-        let at = folder.volumes().join(place.to_string());
+        let at = folder.volume(place);
         if let Some(tree) = record.trees.get(&mount.target).filter(|_| volume.name.is_empty()) {
             tree::mount(folder, tree, place, &at).map_err(failed)?;
             continue;

@@ -1,9 +1,10 @@
-//! Which devices a container may use: Docker's default list, and what it was given. The nodes themselves are made by libcontainer on the
-//! container's own /dev. The rules are kept by the devices controller, or by [`crate::cgroup::devices`] where that is a program.
+//! Which devices a container has and may use: Docker's default list, and what it was given. The rules are kept by the devices controller,
+//! or by [`crate::cgroup::devices`] where that is a program.
+
+use std::fmt;
 
 use cluster_types::{DeviceRule, Isolation};
 use serde::Serialize;
-use serde_json::{Value, json};
 
 use crate::grant::Device;
 use crate::record::Record;
@@ -23,18 +24,33 @@ pub(crate) struct Rule {
     pub(crate) access: String,
 }
 
-/// The nodes that are made beside the usual ones.
-pub(super) fn nodes(granted: &[Device]) -> Value {
-    let node = |device: &Device| {
-        json!({
-            "path": device.path, "type": kind(device), "major": device.major, "minor": device.minor,
-            "fileMode": device.mode, "uid": device.uid, "gid": device.gid,
-        })
-    };
-    granted.iter().map(node).collect()
+impl fmt::Display for Rule {
+    /// As the devices controller reads it.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let number = |number: Option<i64>| number.map_or("*".to_owned(), |number| number.to_string());
+        write!(f, "{} {}:{} {}", self.kind, number(self.major), number(self.minor), self.access)
+    }
 }
 
-fn kind(device: &Device) -> char {
+/// The nodes that every container has.
+const NODES: [(&str, i64, i64); 6] = [("null", 1, 3), ("zero", 1, 5), ("full", 1, 7), ("random", 1, 8), ("urandom", 1, 9), ("tty", 5, 0)];
+
+/// The nodes that are made. One that was granted takes the place of a usual one.
+pub(super) fn nodes(granted: &[Device]) -> Vec<Device> {
+    let usual = NODES.into_iter().map(|(name, major, minor)| Device {
+        path: format!("/dev/{name}"),
+        block: false,
+        major,
+        minor,
+        access: "rwm".to_owned(),
+        mode: 0o666,
+        uid: 0,
+        gid: 0,
+    });
+    usual.filter(|usual| granted.iter().all(|device| device.path != usual.path)).chain(granted.iter().cloned()).collect()
+}
+
+pub(super) fn kind(device: &Device) -> char {
     if device.block { 'b' } else { 'c' }
 }
 

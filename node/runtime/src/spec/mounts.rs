@@ -2,13 +2,67 @@
 
 use std::path::PathBuf;
 
-use cluster_types::{Guard, Isolation, Mount, MountKind, Shared, VolumeMount};
-use serde_json::{Value, json};
+use cluster_types::{self as types, Guard, Isolation, MountKind, Shared, VolumeMount};
+use rustix::mount::MountAttrFlags as Flags;
 
-use super::{HostPaths, SpecError};
+use super::SpecError;
 use crate::cgroup::Layout;
 use crate::docker_socket;
-use crate::record::Record;
+use crate::grant::BindMount;
+use crate::record::{Folder, Record};
+
+/// One mount.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Mount {
+    pub(crate) target: String,
+    pub(crate) source: Source,
+    /// They hold for all that is mounted below its source too.
+    pub(crate) flags: Flags,
+}
+
+/// What a mount shows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// A new file system of a kind, with its options.
+    New(&'static str, Vec<String>),
+    /// A path of the host.
+    Path(PathBuf),
+    /// The same with what is mounted below it.
+    Tree(PathBuf),
+    /// A link itself.
+    Link(PathBuf),
+}
+
+const WRITABLE: Flags = Flags::empty();
+const READ_ONLY: Flags = Flags::MOUNT_ATTR_RDONLY;
+const NO_DEVICES: Flags = Flags::MOUNT_ATTR_NODEV;
+const NO_SETUID: Flags = Flags::MOUNT_ATTR_NOSUID;
+const NO_PROGRAMS: Flags = Flags::MOUNT_ATTR_NOEXEC;
+/// Nothing there is more than data.
+const INERT: Flags = NO_DEVICES.union(NO_SETUID).union(NO_PROGRAMS);
+
+/// The flags by the words that `mount` and other runtimes have for them.
+pub(super) const FLAGS: [(&str, Flags); 5] = [
+    ("ro", READ_ONLY),
+    ("nodev", NO_DEVICES),
+    ("nosuid", NO_SETUID),
+    ("noexec", NO_PROGRAMS),
+    ("strictatime", Flags::MOUNT_ATTR_STRICTATIME),
+];
+
+impl Mount {
+    fn of(target: &str, source: Source, flags: Flags) -> Self {
+        Self { target: target.to_owned(), source, flags }
+    }
+
+    fn new(target: &str, kind: &'static str, options: &[&str], flags: Flags) -> Self {
+        Self::of(target, Source::New(kind, options.iter().map(|option| (*option).to_owned()).collect()), flags)
+    }
+}
+
+fn access(is_read_only: bool) -> Flags {
+    if is_read_only { READ_ONLY } else { WRITABLE }
+}
 
 /// Paths that show nothing.
 const MASKED_PATHS: [&str; 12] = [
@@ -44,86 +98,87 @@ pub(super) fn guarded(isolation: &Isolation) -> (&'static [&'static str], &'stat
 /// Size of `/dev/shm`: Docker's default.
 const SHM_SIZE: &str = "size=65536k";
 
-/// All mounts, in the order in which they are made.
-pub(super) fn mounts(record: &Record, paths: HostPaths<'_>) -> Result<Value, SpecError> {
-    let spec = &record.config.spec.container;
-    let more = record.config.standalone.clone().unwrap_or_default();
-    let mut all = system_mounts(&spec.isolation, more.shm_size);
-    all.extend(cgroup_mounts(record));
-    let access = if spec.read_only { "ro" } else { "rw" };
-    for (target, source) in [("/etc/resolv.conf", paths.resolv_conf), ("/etc/hostname", paths.hostname), ("/etc/hosts", paths.hosts)] {
-        // A mount of the user's own on one of these files replaces it.
-        if !spec.mounts.iter().any(|mount| mount.target == target) {
-            all.push(json!({ "destination": target, "type": "bind", "source": source, "options": ["bind", "private", access] }));
-        }
-    }
-    let mut volumes = (0..).map(|place: usize| paths.volumes.join(place.to_string()));
-    for mount in &wanted(record) {
-        all.push(user_mount(mount, &mut volumes, more.executable.contains(&mount.target))?);
-    }
-    // Last: a file system of the user's own may be where they go.
-    for (place, value) in spec.values.iter().enumerate().filter(|(_, value)| !value.fills) {
-        let source = paths.values.join(place.to_string());
-        all.push(json!({ "destination": value.target, "type": "bind", "source": source, "options": ["bind", "private", "ro", "nosuid", "nodev"] }));
-    }
-    for mount in &record.edits.mounts {
-        all.push(json!({ "destination": mount.target, "type": "bind", "source": mount.source, "options": mount.options }));
-    }
-    Ok(Value::Array(all))
+pub(super) fn dev() -> Mount {
+    Mount::new("/dev", "tmpfs", &["mode=755", "size=65536k"], NO_SETUID | Flags::MOUNT_ATTR_STRICTATIME)
 }
 
-fn system_mounts(isolation: &Isolation, shm_size: u64) -> Vec<Value> {
-    let shm_size = if shm_size == 0 { SHM_SIZE.to_owned() } else { format!("size={shm_size}") };
-    let mount =
-        |target: &str, kind: &str, options: &[&str]| json!({ "destination": target, "type": kind, "source": kind, "options": options });
+/// What the kernel shows, in the order in which it is mounted.
+pub(super) fn system(record: &Record) -> Vec<Mount> {
+    let isolation = &record.config.spec.container.isolation;
+    let shm_size = record.config.standalone.as_ref().map(|more| more.shm_size).filter(|size| *size > 0);
+    let shm_size = shm_size.map_or(SHM_SIZE.to_owned(), |size| format!("size={size}"));
     let shm = match isolation.has(Shared::Ipc) {
-        true => {
-            json!({ "destination": "/dev/shm", "type": "bind", "source": "/dev/shm", "options": ["rbind", "rprivate", "nosuid", "noexec", "nodev"] })
-        }
-        false => mount("/dev/shm", "tmpfs", &["nosuid", "noexec", "nodev", "mode=1777", &shm_size]),
+        true => Mount::of("/dev/shm", Source::Tree("/dev/shm".into()), INERT),
+        false => Mount::new("/dev/shm", "tmpfs", &["mode=1777", &shm_size], INERT),
     };
-    vec![
-        mount("/proc", "proc", &["nosuid", "noexec", "nodev"]),
-        mount("/dev", "tmpfs", &["nosuid", "strictatime", "mode=755", "size=65536k"]),
-        mount("/dev/pts", "devpts", &["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"]),
-        mount("/sys", "sysfs", &["nosuid", "noexec", "nodev", access(isolation)]),
-        mount("/dev/mqueue", "mqueue", &["nosuid", "noexec", "nodev"]),
+    let mut all = vec![
+        Mount::new("/proc", "proc", &[], INERT),
+        Mount::new("/dev/pts", "devpts", &["newinstance", "ptmxmode=0666", "mode=0620", "gid=5"], NO_SETUID | NO_PROGRAMS),
+        Mount::new("/sys", "sysfs", &[], INERT | access(!isolation.privileged)),
+        Mount::new("/dev/mqueue", "mqueue", &[], INERT),
         shm,
-    ]
-}
-
-/// What may be done with what the kernel shows.
-fn access(isolation: &Isolation) -> &'static str {
-    if isolation.privileged { "rw" } else { "ro" }
+    ];
+    all.extend(cgroup_mounts(record));
+    all
 }
 
 /// The container sees its own group, or where it shares them all groups; read-only: it could raise its limits otherwise.
-fn cgroup_mounts(record: &Record) -> Vec<Value> {
+fn cgroup_mounts(record: &Record) -> Vec<Mount> {
     let isolation = &record.config.spec.container.isolation;
-    let (access, common) = (access(isolation), ["nosuid", "noexec", "nodev"]);
-    let mount = |target: &str, kind: &str, source: &str, options: &[&str]| {
-        let options = [options, &common].concat();
-        json!({ "destination": target, "type": kind, "source": source, "options": options })
-    };
-    let Layout::Split { controllers } = &record.layout else { return vec![mount(GROUPS, "cgroup", "cgroup", &[access])] };
-    let group = if isolation.has(Shared::Cgroup) { "" } else { record.cgroup.trim_start_matches('/') };
-    let folder = |controller: &String| {
-        let target = format!("{GROUPS}/{controller}");
-        mount(&target, "bind", format!("{target}/{group}").trim_end_matches('/'), &["bind", access])
-    };
-    let root = mount(GROUPS, "tmpfs", "tmpfs", &["mode=755", "size=64k"]);
-    std::iter::once(root).chain(controllers.iter().map(folder)).collect()
+    let group = if isolation.has(Shared::Cgroup) { "" } else { &record.cgroup };
+    let shown = |target: &str| Mount::of(target, Source::Path(format!("{target}{group}").into()), INERT | access(!isolation.privileged));
+    let Layout::Split { controllers } = &record.layout else { return vec![shown(GROUPS)] };
+    let root = Mount::new(GROUPS, "tmpfs", &["mode=755", "size=64k"], INERT);
+    std::iter::once(root).chain(controllers.iter().map(|controller| shown(&format!("{GROUPS}/{controller}")))).collect()
+}
+
+/// Its three written files and what was asked for, in the order in which they are mounted.
+pub(super) fn asked(record: &Record, folder: &Folder) -> Result<Vec<Mount>, SpecError> {
+    let spec = &record.config.spec.container;
+    let executable = record.config.standalone.as_ref().map_or(&[][..], |more| &more.executable);
+    let mut all = Vec::new();
+    for (target, source) in
+        [("/etc/resolv.conf", folder.resolv_conf()), ("/etc/hostname", folder.hostname()), ("/etc/hosts", folder.hosts())]
+    {
+        // A mount of the user's own on one of these files replaces it.
+        if !spec.mounts.iter().any(|mount| mount.target == target) {
+            all.push(Mount::of(target, Source::Path(source), access(spec.read_only)));
+        }
+    }
+    let mut volumes = (0..).map(|place| folder.volume(place));
+    for mount in &wanted(record) {
+        all.push(user_mount(mount, &mut volumes, executable.contains(&mount.target))?);
+    }
+    // Last: a file system of the user's own may be where they go.
+    for (place, value) in spec.values.iter().enumerate().filter(|(_, value)| !value.fills) {
+        all.push(Mount::of(&value.target, Source::Path(folder.values().join(place.to_string())), READ_ONLY | NO_SETUID | NO_DEVICES));
+    }
+    all.extend(record.edits.mounts.iter().map(granted));
+    // The link is mounted, not written: its place may be read-only, or in a volume that others see.
+    let sockets = docker_socket::targets(spec).filter(|_| record.docker_socket.is_some());
+    all.extend(sockets.map(|target| Mount::of(target, Source::Link(folder.socket_link()), READ_ONLY)));
+    Ok(all)
+}
+
+fn granted(mount: &BindMount) -> Mount {
+    let has = |word: &str| mount.options.iter().any(|option| option == word || option.strip_prefix('r') == Some(word));
+    let source = if has("rbind") { Source::Tree } else { Source::Path };
+    Mount::of(
+        &mount.target,
+        source(mount.source.clone().into()),
+        FLAGS.iter().filter(|(word, _)| has(word)).map(|(_, flag)| *flag).collect(),
+    )
 }
 
 /// What the user asked for, and the volumes that the image wants beside; what lies within another comes after it.
-pub(crate) fn wanted(record: &Record) -> Vec<Mount> {
+pub(crate) fn wanted(record: &Record) -> Vec<types::Mount> {
     let mut all = docker_socket::mounts(&record.config.spec.container, record.docker_socket.as_deref());
     for target in &record.image.volumes {
         let place = components(target);
         // Some authors write what no mount can be, and docker takes it for nothing.
         let is_path = target.starts_with('/') && !place.is_empty() && !place.contains(&"..") && !target.contains('\0');
         if is_path && all.iter().all(|mount| components(&mount.target) != place) {
-            all.push(Mount { kind: MountKind::Volume(VolumeMount::default()), target: target.clone(), read_only: false });
+            all.push(types::Mount { kind: MountKind::Volume(VolumeMount::default()), target: target.clone(), read_only: false });
         }
     }
     all.sort_by_key(|mount| components(&mount.target).len());
@@ -139,32 +194,22 @@ pub(crate) fn is_volume_name(name: &str) -> bool {
     name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 
-fn user_mount(mount: &Mount, volumes: &mut impl Iterator<Item = PathBuf>, is_executable: bool) -> Result<Value, SpecError> {
+fn user_mount(mount: &types::Mount, volumes: &mut impl Iterator<Item = PathBuf>, is_executable: bool) -> Result<Mount, SpecError> {
     let target = &mount.target;
     if !target.starts_with('/') || target == "/" || target.contains('\0') || target.split('/').any(|part| part == "..") {
         return Err(SpecError(format!("the mount target `{target}` is not an absolute path below the root")));
     }
-    let access = if mount.read_only { "ro" } else { "rw" };
-    match &mount.kind {
+    let (source, flags) = match &mount.kind {
         MountKind::Bind { source } if !source.starts_with('/') => {
-            Err(SpecError(format!("the mount source `{source}` is not an absolute path")))
+            return Err(SpecError(format!("the mount source `{source}` is not an absolute path")));
         }
-        MountKind::Bind { source } => {
-            // Also what is mounted below the source is shown, and read-only where asked.
-            let access = if mount.read_only { "rro" } else { "rw" };
-            Ok(json!({ "destination": target, "type": "bind", "source": source, "options": ["rbind", "rprivate", access] }))
-        }
-        MountKind::Volume(_) => {
-            // Devices in it would be of use in every container that has it.
-            let (source, access) = (volumes.next(), if mount.read_only { "rro" } else { "rw" });
-            Ok(json!({ "destination": target, "type": "bind", "source": source, "options": ["rbind", "rprivate", "nodev", access] }))
-        }
+        MountKind::Bind { source } => (Source::Tree(source.into()), WRITABLE),
+        // Devices in it would be of use in every container that has it.
+        MountKind::Volume(_) => (Source::Tree(volumes.next().unwrap_or_default()), NO_DEVICES),
         MountKind::Tmpfs { size, mode } => {
-            let mut options = vec!["nosuid".to_owned(), "nodev".to_owned(), "noexec".to_owned(), access.to_owned()];
-            options.retain(|option| option != "noexec" || !is_executable);
-            options.push(format!("mode={:o}", mode.unwrap_or(0o1777) & 0o7777));
-            options.extend(size.map(|bytes| format!("size={bytes}")));
-            Ok(json!({ "destination": target, "type": "tmpfs", "source": "tmpfs", "options": options }))
+            let options = [Some(format!("mode={:o}", mode.unwrap_or(0o1777) & 0o7777)), size.map(|bytes| format!("size={bytes}"))];
+            (Source::New("tmpfs", options.into_iter().flatten().collect()), if is_executable { INERT - NO_PROGRAMS } else { INERT })
         }
-    }
+    };
+    Ok(Mount::of(target, source, flags | access(mount.read_only)))
 }

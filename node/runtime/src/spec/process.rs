@@ -1,36 +1,66 @@
 //! The process of a container: arguments, environment, working directory, user, privileges. Docker's rules.
 
-use std::collections::BTreeSet;
+use cluster_types::{ContainerSpec, Guard, Ulimit};
 
-use cluster_types::ContainerSpec;
-use serde_json::{Value, json};
-
-use super::{Accounts, ImageSettings, SpecError, capabilities, resources};
+use super::capabilities::{self, Capabilities};
+use super::{Accounts, ImageSettings, SpecError, resources};
 use crate::record::Record;
 
 /// Search path where neither image nor spec give one.
 const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-pub(super) fn process(record: &Record, accounts: &Accounts) -> Result<Value, SpecError> {
+/// Who the program is, and what it may do.
+#[derive(Debug, Clone)]
+pub(crate) struct Process {
+    pub(crate) args: Vec<String>,
+    pub(crate) env: Vec<String>,
+    /// Working directory, an absolute path in the container.
+    pub(crate) dir: String,
+    pub(crate) uid: u32,
+    pub(crate) gid: u32,
+    pub(crate) groups: Vec<u32>,
+    /// Root holds them. Another user gets them by executing a file that has them.
+    pub(crate) capabilities: Capabilities,
+    pub(crate) no_new_privileges: bool,
+    /// Whether only Docker's list of system calls is allowed.
+    pub(crate) is_filtered: bool,
+    pub(crate) limits: Vec<Ulimit>,
+    pub(crate) oom_score: i32,
+}
+
+/// The process of a container. Its guests are the same with another command.
+///
+/// # Errors
+/// An unknown user, group, capability or limit; nothing to run.
+pub(crate) fn process(record: &Record, accounts: &Accounts) -> Result<Process, SpecError> {
     let spec = &record.config.spec.container;
     let mut user = accounts.resolve(spec.user.as_deref().unwrap_or(&record.image.user), &spec.groups)?;
     // As in docker: a program that changes its group does not shed this one, which may be what keeps it out of a file.
     if record.config.standalone.is_some() {
         user.groups.insert(user.gid);
     }
-    let names: BTreeSet<String> = capabilities::of(spec)?.iter().map(|name| format!("CAP_{name}")).collect();
-    // A process that is not root gets its capabilities from the bounding set by executing a file that has them, as after any execve.
-    let held = if user.uid == 0 { names.clone() } else { BTreeSet::new() };
-    Ok(json!({
-        "args": arguments(spec, &record.image)?,
-        "env": environment(record, &user.home),
-        "cwd": working_dir(spec, &record.image)?,
-        "user": { "uid": user.uid, "gid": user.gid, "additionalGids": user.groups },
-        "capabilities": { "bounding": names, "effective": held, "permitted": held, "inheritable": [], "ambient": [] },
-        "noNewPrivileges": spec.no_new_privileges,
-        "rlimits": resources::rlimits(&spec.ulimits)?,
-        "oomScoreAdj": record.config.standalone.as_ref().map_or(0, |more| more.oom_score),
-    }))
+    Ok(Process {
+        args: arguments(spec, &record.image)?,
+        env: environment(record, &user.home),
+        dir: working_dir(spec, &record.image)?,
+        uid: user.uid,
+        gid: user.gid,
+        groups: user.groups.into_iter().collect(),
+        capabilities: capabilities::of(spec)?,
+        no_new_privileges: spec.no_new_privileges,
+        is_filtered: spec.isolation.keeps(Guard::Seccomp),
+        limits: resources::rlimits(&spec.ulimits)?,
+        oom_score: record.config.standalone.as_ref().map_or(0, |more| more.oom_score),
+    })
+}
+
+impl Process {
+    /// Further variables, which replace others of their names.
+    pub(crate) fn add(&mut self, variables: Vec<String>) {
+        let name = |variable: &str| variable.split('=').next().unwrap_or_default().to_owned();
+        self.env.retain(|known| variables.iter().all(|new| name(new) != name(known)));
+        self.env.extend(variables);
+    }
 }
 
 /// A command in the spec replaces entrypoint and arguments of the image; arguments alone replace the image's arguments.

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use cluster_types::limits::{PIDS, PIDS_MAX};
 use cluster_types::linux::ULIMITS;
 use cluster_types::{Limits, NetworkMode, Shared, TaskSpec, Ulimit};
-use serde_json::{Value, json};
 
 use super::SpecError;
 use crate::Standalone;
@@ -15,29 +14,6 @@ pub(crate) const CPU_PERIOD: u64 = 100_000;
 
 /// Smallest CPU quota that the kernel takes, in microseconds.
 const MIN_CPU_QUOTA: u64 = 1_000;
-
-/// Resources of the control group; a zero limit is none, but for processes.
-pub(super) fn resources(limits: &Limits, more: &Standalone, devices: Value) -> Value {
-    let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
-    let (has_memory, quota) = (limits.memory > 0, cpu_quota(limits));
-    let settings = [
-        ("memory", "limit", has_memory.then(|| json!(bytes(limits.memory)))),
-        ("memory", "swap", has_memory.then(|| json!(memory_and_swap(limits, more)))),
-        ("memory", "reservation", (more.memory_reservation > 0).then(|| json!(bytes(more.memory_reservation)))),
-        ("cpu", "period", quota.map(|_| json!(CPU_PERIOD))),
-        ("cpu", "quota", quota.map(|quota| json!(quota))),
-        ("cpu", "shares", (more.cpu_shares > 0).then(|| json!(more.cpu_shares))),
-        ("cpu", "cpus", (!more.cpus.is_empty()).then(|| json!(more.cpus))),
-        ("pids", "limit", most_processes(limits).map(|most| json!(most))),
-    ];
-    let mut resources = json!({ "devices": devices });
-    for (controller, key, value) in settings {
-        if let Some(value) = value {
-            resources[controller][key] = value;
-        }
-    }
-    resources
-}
 
 /// There is no swap beyond the limit, as for a swarm service, unless that is asked for.
 pub(crate) fn memory_and_swap(limits: &Limits, more: &Standalone) -> i64 {
@@ -49,13 +25,13 @@ pub(crate) fn cpu_quota(limits: &Limits) -> Option<u64> {
     (limits.nano_cpus > 0).then(|| (limits.nano_cpus / (1_000_000_000 / CPU_PERIOD)).max(MIN_CPU_QUOTA))
 }
 
+/// A container without a limit of its own must not take the host.
 pub(crate) fn most_processes(limits: &Limits) -> Option<u64> {
     Some(if limits.pids == 0 { PIDS } else { limits.pids }).filter(|most| *most < PIDS_MAX)
 }
 
 /// Limits of the process. Names as in `setrlimit(2)`, lower case without `RLIMIT_`.
-pub(super) fn rlimits(ulimits: &[Ulimit]) -> Result<Value, SpecError> {
-    let mut limits = Vec::new();
+pub(super) fn rlimits(ulimits: &[Ulimit]) -> Result<Vec<Ulimit>, SpecError> {
     for limit in ulimits {
         if !ULIMITS.contains(&limit.name.as_str()) {
             return Err(SpecError(format!("there is no ulimit `{}`", limit.name)));
@@ -63,14 +39,12 @@ pub(super) fn rlimits(ulimits: &[Ulimit]) -> Result<Value, SpecError> {
         if limit.soft > limit.hard {
             return Err(SpecError(format!("ulimit {}: the soft limit {} is above the hard limit {}", limit.name, limit.soft, limit.hard)));
         }
-        let kind = format!("RLIMIT_{}", limit.name.to_ascii_uppercase());
-        limits.push(json!({ "type": kind, "soft": limit.soft, "hard": limit.hard }));
     }
-    Ok(Value::Array(limits))
+    Ok(ulimits.to_vec())
 }
 
 /// Kernel parameters: only those that belong to a namespace of the container.
-pub(super) fn sysctls(spec: &TaskSpec) -> Result<BTreeMap<&String, &String>, SpecError> {
+pub(super) fn sysctls(spec: &TaskSpec) -> Result<BTreeMap<String, String>, SpecError> {
     let ipc = ["kernel.msgmax", "kernel.msgmnb", "kernel.msgmni", "kernel.sem", "kernel.shmall", "kernel.shmmax", "kernel.shmmni"];
     let allowed = |name: &str| {
         let network = name.starts_with("net.") && spec.network != NetworkMode::Host;
@@ -83,5 +57,5 @@ pub(super) fn sysctls(spec: &TaskSpec) -> Result<BTreeMap<&String, &String>, Spe
             return Err(SpecError(format!("sysctl `{name}` is not one of the container's own namespaces; it cannot be set")));
         }
     }
-    Ok(spec.container.sysctls.iter().collect())
+    Ok(spec.container.sysctls.clone())
 }

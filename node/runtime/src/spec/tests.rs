@@ -12,8 +12,6 @@ use crate::ContainerConfig;
 use crate::cgroup::Layout;
 use crate::log::LogLimits;
 
-const PATHS: [&str; 4] = ["/c/root", "/c/hosts", "/c/hostname", "/c/resolv.conf"];
-
 fn record(spec: TaskSpec, image: ImageSettings) -> Record {
     Record {
         config: ContainerConfig {
@@ -47,9 +45,7 @@ fn record(spec: TaskSpec, image: ImageSettings) -> Record {
 }
 
 fn try_build(record: &Record, accounts: &Accounts) -> Result<Value, SpecError> {
-    let [root, hosts, hostname, resolv_conf] = PATHS.map(Path::new);
-    build(record, HostPaths { root, hosts, hostname, resolv_conf, values: Path::new("/values"), volumes: Path::new("/volumes") }, accounts)
-        .map(|spec| serde_json::to_value(spec).unwrap())
+    build(record, &Folder("/c".into()), accounts).map(|spec| oci::config(record, &spec))
 }
 
 fn container(change: impl FnOnce(&mut ContainerSpec)) -> TaskSpec {

@@ -4,7 +4,7 @@ use cluster_types::{Mount, MountKind, NetworkMode};
 
 use super::fixture::Host;
 
-const STATUS: &str = "grep -E '^(Cap|NoNewPrivs|Seccomp:|Uid|Gid|Groups)' /proc/self/status";
+pub(crate) const STATUS: &str = "grep -E '^(Cap|NoNewPrivs|Seccomp:|Uid|Gid|Groups)' /proc/self/status";
 
 fn fields(text: &str) -> std::collections::BTreeMap<String, String> {
     let split =
@@ -84,30 +84,6 @@ async fn the_host_stays_out_of_sight() {
     assert_eq!([lines.next(), lines.next(), lines.next(), lines.next()], [Some("0"), Some("0"), Some("ro"), Some("ro")], "{text}");
     assert_eq!(lines.next().map(str::trim), Some("fd full mqueue null ptmx pts random shm stderr stdin stdout tty urandom zero"));
     assert_eq!(lines.next(), Some("0"), "the container's own group is the root that it sees: {text}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_container_sees_what_it_sees_in_runc() {
-    let host = Host::new().await;
-    let script = format!(
-        "{STATUS}; ls -l /dev | tr -s ' ' | cut -d' ' -f1-6,10 | grep -v core; \
-         for p in /proc/keys /proc/timer_list /proc/sysrq-trigger /sys/firmware /sys/fs/cgroup/memory; do stat -c '%n %F %a' $p 2>/dev/null; done; \
-         echo x 2>/dev/null > /proc/sys/kernel/panic || echo ro; touch /sys/fs/cgroup/x 2>/dev/null || echo ro; \
-         mount -t tmpfs none /tmp 2>/dev/null || echo refused; ls /proc/self/fd | wc -l; cat /proc/self/oom_score_adj; \
-         grep -E ' (/|/proc|/sys|/dev|/dev/pts|/dev/shm|/dev/mqueue|/etc/hosts|/proc/sys|/sys/fs/cgroup/memory) ' /proc/self/mountinfo | cut -d' ' -f5,6 | sort"
-    );
-    let bench = cluster_runtime::bench::StartBench {
-        runtime: host.runtime().clone(),
-        image: "busybox".to_owned(),
-        command: ["sh", "-c", &script].map(str::to_owned).to_vec(),
-        containers: 1,
-        parallel: 1,
-    };
-    let Some(theirs) = cluster_runtime::bench::other(&bench, "runc", host.dir.path()).await.unwrap() else {
-        return; // Debian's CI machine has it; another may not.
-    };
-    let (ours, _) = host.run(&script, |spec| spec.container.init = false).await;
-    assert_eq!(ours, theirs, "ours first, then runc's");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -231,4 +207,64 @@ async fn a_mount_lands_where_it_reads_or_nowhere() {
         })
         .await;
     assert_eq!((text.as_str(), std::fs::read_dir(&canary).unwrap().count()), ("deep\n", 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_link_of_an_image_leads_a_written_file_or_a_mount_astray() {
+    let host = Host::new().await;
+    let (image, canary) = (host.dir.path().join("image"), twin(&host, "canary"));
+    let link = |target: &std::path::Path, name: &str| {
+        let _ = std::fs::remove_file(image.join(name));
+        std::os::unix::fs::symlink(target, image.join(name)).unwrap();
+    };
+    // A link to what is not there yet is usual: systemd's images have one.
+    link(&canary.join("deep/names"), "etc/resolv.conf");
+    let (text, _) = host.run("cat /etc/resolv.conf", |spec| spec.container.dns = vec!["192.0.2.1".to_owned()]).await;
+    assert!(text.contains("nameserver 192.0.2.1"), "{text}");
+    assert_eq!(std::fs::read_dir(&canary).unwrap().count(), 0, "its place was made on the host");
+    for target in ["/proc/sys/kernel/core_pattern", "/proc/self/attr/exec", "/sys/kernel/uevent_helper", "/"] {
+        link(std::path::Path::new(target), "etc/resolv.conf");
+        assert!(refusal(&host, |_| {}).await.contains("nothing can be mounted there"), "{target}");
+    }
+    host.assert_clean();
+}
+
+/// CVE-2024-21626: a descriptor of the host that is still open is a folder like any other.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_descriptor_is_a_working_directory() {
+    let host = Host::new().await;
+    for number in 3..24 {
+        let text = refusal(&host, |spec| spec.container.dir = Some(format!("/proc/self/fd/{number}"))).await;
+        assert!(text.contains("No such file") || text.contains("Not a directory"), "{number}: {text}");
+    }
+    host.assert_clean();
+}
+
+/// Also who may mount finds none of the host's files under his own.
+#[tokio::test(flavor = "multi_thread")]
+async fn below_the_root_there_is_nothing() {
+    let host = Host::new().await;
+    let task = host
+        .start("umount -l / && echo gone; read line", |spec| {
+            spec.container.cap_add = vec!["SYS_ADMIN".to_owned()];
+            spec.container.interactive = true;
+        })
+        .await;
+    host.line(task, "gone").await;
+    let pid = cluster_runtime::Runtime::observe(host.runtime(), task).await.unwrap().container.pid.unwrap();
+    let namespace = std::fs::File::open(format!("/proc/{pid}/ns/mnt")).unwrap();
+    let look = std::thread::spawn(move || {
+        nix::sched::unshare(nix::sched::CloneFlags::CLONE_FS).unwrap();
+        nix::sched::setns(namespace, nix::sched::CloneFlags::CLONE_NEWNS).unwrap();
+        (std::fs::read_dir("/").unwrap().count(), std::fs::create_dir("/x").unwrap_err().kind())
+    });
+    assert_eq!(look.join().unwrap(), (0, std::io::ErrorKind::ReadOnlyFilesystem));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn its_streams_and_signals_are_its_own() {
+    let host = Host::new().await;
+    let script = "[ /proc/self/fd/0 -ef /dev/null ] && echo own >/dev/stdout; grep SigIgn /proc/self/status; true";
+    let (text, _) = host.run(script, |spec| spec.container.user = Some("shop".to_owned())).await;
+    assert_eq!(text, "own\nSigIgn:\t0000000000000000\n");
 }

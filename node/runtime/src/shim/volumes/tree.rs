@@ -15,7 +15,7 @@ use crate::shim::root;
 pub(super) fn mount(folder: &Folder, tree: &Tree, place: usize, at: &Path) -> io::Result<()> {
     let (keeps, whole) = (folder.own_volumes().join(place.to_string()), folder.stage().join("trees").join(place.to_string()));
     let (upper, work) = (keeps.join("upper"), keeps.join("work"));
-    for dir in [&upper, &work, &whole, &folder.volumes()] {
+    for dir in [&upper, &work, &whole] {
         private_dir(dir)?;
     }
     rustix::fs::chmod(&upper, Mode::from_raw_mode(0o755))?;

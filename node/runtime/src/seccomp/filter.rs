@@ -1,0 +1,127 @@
+//! Compiles verdicts on system calls to a program of the kernel, and loads it.
+//!
+//! Calls with the same verdict mostly have neighbouring numbers, so the program searches among ranges by halving. It must be short: when it is
+//! loaded, the kernel translates it and runs it once for each call that there is.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use libc::{BPF_ABS, BPF_JEQ, BPF_JGE, BPF_JGT, BPF_JMP, BPF_JSET, BPF_LD, BPF_RET, sock_filter as Instruction};
+
+use super::profile::Test;
+
+/// What is said to a call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Allow,
+    /// When one of the tests holds for its first argument.
+    AllowIf(&'static [Test]),
+    /// With this error number.
+    Refuse(i32),
+}
+
+const REFUSED: Verdict = Verdict::Refuse(libc::EPERM);
+
+/// This program's architecture (`AUDIT_ARCH_*` in `linux/audit.h`). Calls of another one have other numbers.
+pub(super) const ARCH: u32 = if cfg!(target_arch = "aarch64") { 0xc000_00b7 } else { 0xc000_003e };
+
+// Places in what the kernel tells of a call (`struct seccomp_data`).
+const NUMBER: u32 = 0;
+const ARCHITECTURE: u32 = 4;
+const FIRST_ARGUMENT: u32 = 16;
+
+/// The program for some calls; all others are refused.
+pub(super) fn compile(verdicts: &BTreeMap<i64, Verdict>) -> io::Result<Vec<Instruction>> {
+    let own = [read(ARCHITECTURE), jump(BPF_JEQ, ARCH, 1, 0), answer(libc::SECCOMP_RET_KILL_PROCESS), read(NUMBER)];
+    Ok(own.into_iter().chain(search(&ranges(verdicts))?).collect())
+}
+
+/// Where each verdict begins to hold. The last one holds for all numbers above.
+fn ranges(verdicts: &BTreeMap<i64, Verdict>) -> Vec<(u32, Verdict)> {
+    let known = (0..).take_while(|number| verdicts.range(i64::from(*number) - 1..).next().is_some());
+    let mut ranges: Vec<(u32, Verdict)> = known.map(|number| (number, *verdicts.get(&number.into()).unwrap_or(&REFUSED))).collect();
+    ranges.dedup_by_key(|(_, verdict)| *verdict);
+    ranges
+}
+
+fn search(ranges: &[(u32, Verdict)]) -> io::Result<Vec<Instruction>> {
+    match ranges.split_at(ranges.len() / 2) {
+        (_, []) => Ok(say(REFUSED)),
+        ([], [(_, verdict), ..]) => Ok(say(*verdict)),
+        (below, above @ [(first, _), ..]) => {
+            let below = search(below)?;
+            let over = u8::try_from(below.len()).map_err(io::Error::other)?;
+            Ok([vec![jump(BPF_JGE, *first, over, 0)], below, search(above)?].concat())
+        }
+    }
+}
+
+fn say(verdict: Verdict) -> Vec<Instruction> {
+    let allow = answer(libc::SECCOMP_RET_ALLOW);
+    match verdict {
+        Verdict::Allow => vec![allow],
+        Verdict::Refuse(error) => vec![answer(libc::SECCOMP_RET_ERRNO | error.unsigned_abs())],
+        Verdict::AllowIf(tests) => {
+            let tests = tests.iter().flat_map(|test| [skip_unless(*test), allow]);
+            std::iter::once(read(FIRST_ARGUMENT)).chain(tests).chain(say(REFUSED)).collect()
+        }
+    }
+}
+
+fn skip_unless(test: Test) -> Instruction {
+    match test {
+        Test::Equal(value) => jump(BPF_JEQ, value, 0, 1),
+        Test::Above(value) => jump(BPF_JGT, value, 0, 1),
+        Test::Below(value) => jump(BPF_JGE, value, 1, 0),
+        Test::Without(mask) => jump(BPF_JSET, mask, 1, 0),
+    }
+}
+
+fn read(place: u32) -> Instruction {
+    instruction(BPF_LD | BPF_ABS, place)
+}
+
+fn answer(answer: u32) -> Instruction {
+    instruction(BPF_RET, answer)
+}
+
+/// Compares what was read with a value, and skips so many instructions.
+fn jump(comparison: u32, value: u32, if_so: u8, if_not: u8) -> Instruction {
+    Instruction { jt: if_so, jf: if_not, ..instruction(BPF_JMP | comparison, value) }
+}
+
+fn instruction(code: u32, value: u32) -> Instruction {
+    // All codes are below 256.
+    Instruction { code: u16::try_from(code).unwrap_or_default(), jt: 0, jf: 0, k: value }
+}
+
+/// Holds the calling process to a program.
+pub(super) fn load(program: &[Instruction]) -> io::Result<()> {
+    let program = libc::sock_fprog { len: u16::try_from(program.len()).map_err(io::Error::other)?, filter: program.as_ptr().cast_mut() };
+    // SAFETY: the kernel copies the program, and both it and its instructions outlive the call.
+    #[expect(unsafe_code, reason = "no crate that is used here has this call")]
+    let result = unsafe { libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, 0, &raw const program) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// What the kernel would answer.
+#[cfg(test)]
+pub(super) fn run(program: &[Instruction], architecture: u32, number: u32, argument: u32) -> u32 {
+    let (mut next, mut held) = (0, 0);
+    loop {
+        let Instruction { code, jt, jf, k } = program[next];
+        let skip = |holds: bool| usize::from(if holds { jt } else { jf });
+        next += 1;
+        match code {
+            0x20 => held = [number, architecture, 0, 0, argument, 0][k as usize / 4],
+            0x54 => held &= k,
+            0x05 => next += k as usize,
+            0x15 => next += skip(held == k),
+            0x25 => next += skip(held > k),
+            0x35 => next += skip(held >= k),
+            0x45 => next += skip(held & k != 0),
+            0x06 => return k,
+            _ => panic!("instruction {code:#x}"),
+        }
+    }
+}

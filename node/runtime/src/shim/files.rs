@@ -1,0 +1,130 @@
+//! Puts a container's files together around the launcher: its root, its devices, what the kernel shows, and what was asked for.
+//!
+//! The order is the defence. Devices, kernel parameters and masks are made while all that is mounted is ours and new, so nobody can have put
+//! a link in their way (CVE-2025-31133, CVE-2025-52881). What others can write comes last.
+
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
+use std::path::Path;
+
+use rustix::fs::{AtFlags, FileType, Gid, Mode, OFlags, ResolveFlags, Uid, chownat, makedev, mknodat, openat2, symlinkat, unlinkat};
+use rustix::io::Errno;
+use rustix::process::umask;
+
+use super::launch::{LaunchError, failed};
+use super::void::Void;
+use super::{landing, mount};
+use crate::grant::Device;
+use crate::spec::{Mount, Source, Spec};
+
+/// The links in `/dev`, and where they lead.
+const LINKS: [(&str, &str); 5] = [
+    ("fd", "/proc/self/fd"),
+    ("stdin", "/proc/self/fd/0"),
+    ("stdout", "/proc/self/fd/1"),
+    ("stderr", "/proc/self/fd/2"),
+    ("ptmx", "pts/ptmx"),
+];
+
+/// Makes them the only files of the calling process, which is in the container's other namespaces. The result is the container's `/dev/null`.
+pub(super) fn enter(void: &Void, root: BorrowedFd<'_>, spec: &Spec) -> Result<OwnedFd, LaunchError> {
+    let (dev, system, asked) = (make(&spec.dev)?, make_all(&spec.system)?, make_all(&spec.mounts)?);
+    void.enter(root).map_err(failed("enter its root"))?;
+    attach(root, &spec.dev, &dev, Path::new(&spec.dev.target))?;
+    fill_dev(root, &dev, &spec.devices)?;
+    spec.system.iter().zip(&system).try_for_each(|(wish, made)| attach(root, wish, made, Path::new(&wish.target)))?;
+    if landing::open(root, Path::new("proc/kcore")).is_ok() {
+        symlinkat("/proc/kcore", &dev, "core").map_err(failed("make the links in its /dev"))?;
+    }
+    spec.sysctls.iter().try_for_each(|(name, value)| set_sysctl(root, name, value))?;
+    let null = open(root, "dev/null", OFlags::RDWR).map_err(failed("open its /dev/null"))?;
+    guard(root, spec, &null).map_err(failed("hide what it must not see"))?;
+    for (wish, made) in spec.mounts.iter().zip(&asked) {
+        attach(root, wish, made, &landing::of_mount(root, &wish.target).map_err(LaunchError::Rejected)?)?;
+    }
+    if spec.is_read_only {
+        mount::make_read_only(root).map_err(failed("make its root read-only"))?;
+    }
+    Ok(null)
+}
+
+fn make_all(wishes: &[Mount]) -> Result<Vec<OwnedFd>, LaunchError> {
+    wishes.iter().map(make).collect()
+}
+
+fn make(wish: &Mount) -> Result<OwnedFd, LaunchError> {
+    mount::make(wish).map_err(|error| match (&wish.source, error.kind()) {
+        (Source::Tree(source), io::ErrorKind::NotFound) => {
+            LaunchError::Rejected(format!("invalid mount: the bind source path does not exist: {}", source.display()))
+        }
+        _ => not_mounted(wish, &error),
+    })
+}
+
+fn attach(root: BorrowedFd<'_>, wish: &Mount, made: &OwnedFd, place: &Path) -> Result<(), LaunchError> {
+    let attach = || {
+        let is_folder = landing::is_folder(made)?;
+        let place = landing::ensure(root, place, is_folder)?;
+        match (is_folder, landing::is_folder(&place)?) {
+            (true, false) => Err(io::Error::other("that is a file, and what is to be mounted there is a folder")),
+            (false, true) => Err(io::Error::other("that is a folder, and what is to be mounted there is a file")),
+            _ => mount::attach(made, place),
+        }
+    };
+    attach().map_err(|error| not_mounted(wish, &error))
+}
+
+fn not_mounted(wish: &Mount, error: &io::Error) -> LaunchError {
+    LaunchError::Failed(format!("cannot mount {}: {error}", wish.target))
+}
+
+fn fill_dev(root: BorrowedFd<'_>, dev: &OwnedFd, devices: &[Device]) -> Result<(), LaunchError> {
+    LINKS.into_iter().try_for_each(|(name, target)| symlinkat(target, dev, name)).map_err(failed("make the links in its /dev"))?;
+    let not_made = |device: &Device, error| LaunchError::Failed(format!("cannot make the device {}: {error}", device.path));
+    devices.iter().try_for_each(|device| make_device(root, device).map_err(|error| not_made(device, error)))
+}
+
+fn make_device(root: BorrowedFd<'_>, device: &Device) -> io::Result<()> {
+    let place = landing::place(root, Path::new(&device.path))?;
+    let (parent, name) = landing::parent(root, &place)?;
+    let kind = if device.block { FileType::BlockDevice } else { FileType::CharacterDevice };
+    let [major, minor] = [device.major, device.minor].map(|number| u32::try_from(number).map_err(io::Error::other));
+    let number = makedev(major?, minor?);
+    let make = || mknodat(&parent, name, kind, Mode::from_raw_mode(device.mode), number);
+    let usual = umask(Mode::empty());
+    // Outside of `/dev` an earlier run may have left one.
+    let made = make()
+        .or_else(|error| if error == Errno::EXIST { unlinkat(&parent, name, AtFlags::empty()).and_then(|()| make()) } else { Err(error) });
+    umask(usual);
+    made?;
+    Ok(chownat(&parent, name, Some(Uid::from_raw(device.uid)), Some(Gid::from_raw(device.gid)), AtFlags::SYMLINK_NOFOLLOW)?)
+}
+
+fn set_sysctl(root: BorrowedFd<'_>, name: &str, value: &str) -> Result<(), LaunchError> {
+    let file = open(root, &format!("proc/sys/{}", name.replace('.', "/")), OFlags::WRONLY);
+    let written = file.and_then(|file| File::from(file).write_all(value.as_bytes()));
+    written.map_err(|error| LaunchError::Failed(format!("cannot set the sysctl {name} to `{value}`: {error}")))
+}
+
+fn open(root: BorrowedFd<'_>, place: &str, how: OFlags) -> io::Result<OwnedFd> {
+    Ok(openat2(root, place, how | OFlags::CLOEXEC, Mode::empty(), ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS)?)
+}
+
+fn guard(root: BorrowedFd<'_>, spec: &Spec, null: &OwnedFd) -> io::Result<()> {
+    found(root, spec.read_only)?.iter().try_for_each(mount::make_read_only)?;
+    let mut empty: Option<OwnedFd> = None;
+    for place in found(root, spec.masked)? {
+        match (landing::is_folder(&place)?, &empty) {
+            (false, _) => mount::attach(mount::again(null)?, place)?,
+            (true, Some(first)) => mount::attach(mount::again(first)?, place)?,
+            (true, None) => mount::attach(empty.insert(mount::empty()?).as_fd(), place)?,
+        }
+    }
+    Ok(())
+}
+
+/// Those of some paths that this kernel has.
+fn found(root: BorrowedFd<'_>, paths: &[&str]) -> Result<Vec<OwnedFd>, Errno> {
+    paths.iter().map(|path| landing::open(root, Path::new(path))).filter(|open| !matches!(open, Err(Errno::NOENT))).collect()
+}

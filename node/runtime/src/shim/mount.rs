@@ -1,0 +1,83 @@
+//! Mounts as descriptors. One is made whole, with its flags, before it has a place, and its place is a descriptor too: no path is looked up
+//! twice, so nothing can be swapped in between (CVE-2021-30465). Called by the launcher.
+
+use std::io;
+use std::os::fd::{AsFd, AsRawFd as _, OwnedFd};
+use std::path::Path;
+
+use rustix::fs::CWD;
+use rustix::mount::{
+    FsMountFlags, FsOpenFlags, MountAttrFlags, MoveMountFlags, OpenTreeFlags, fsconfig_create, fsconfig_set_flag, fsconfig_set_string,
+    fsmount, fsopen, move_mount, open_tree,
+};
+
+use crate::spec::{Mount, Source};
+
+/// The mount that a spec asks for. It has no place yet, and goes with its descriptor unless it gets one.
+pub(super) fn make(mount: &Mount) -> io::Result<OwnedFd> {
+    let copy = |path, how| copy(CWD, path, how).and_then(|copy| restrict(&copy, mount.flags).map(|()| copy));
+    match &mount.source {
+        Source::New(kind, options) => new(kind, options, mount.flags),
+        Source::Path(path) => copy(path, OpenTreeFlags::empty()),
+        Source::Tree(path) => copy(path, OpenTreeFlags::AT_RECURSIVE),
+        Source::Link(path) => copy(path, OpenTreeFlags::AT_SYMLINK_NOFOLLOW),
+    }
+}
+
+fn new(kind: &str, options: &[String], flags: MountAttrFlags) -> io::Result<OwnedFd> {
+    let system = fsopen(kind, FsOpenFlags::FSOPEN_CLOEXEC)?;
+    fsconfig_set_string(&system, "source", kind)?;
+    for option in options {
+        match option.split_once('=') {
+            Some((name, value)) => fsconfig_set_string(&system, name, value)?,
+            None => fsconfig_set_flag(&system, option)?,
+        }
+    }
+    fsconfig_create(&system)?;
+    Ok(fsmount(&system, FsMountFlags::FSMOUNT_CLOEXEC, flags)?)
+}
+
+/// A folder that has nothing and takes nothing.
+pub(super) fn empty() -> io::Result<OwnedFd> {
+    new("tmpfs", &["ro".to_owned()], MountAttrFlags::MOUNT_ATTR_RDONLY)
+}
+
+/// Another mount of what is open.
+pub(super) fn again(open: impl AsFd) -> io::Result<OwnedFd> {
+    copy(open, Path::new(""), OpenTreeFlags::AT_EMPTY_PATH)
+}
+
+fn copy(from: impl AsFd, path: &Path, how: OpenTreeFlags) -> io::Result<OwnedFd> {
+    Ok(open_tree(from, path, OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC | how)?)
+}
+
+/// Gives a mount its place.
+pub(super) fn attach(mount: impl AsFd, place: impl AsFd) -> io::Result<()> {
+    Ok(move_mount(mount, "", place, "", MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH)?)
+}
+
+/// Makes what is open read-only, and leaves the mounts below it as they are.
+pub(super) fn make_read_only(open: impl AsFd) -> io::Result<()> {
+    let set = |mount: &dyn AsFd| set(mount, MountAttrFlags::MOUNT_ATTR_RDONLY, 0);
+    match set(&open) {
+        // Only a whole mount has flags.
+        Err(error) if error.raw_os_error() == Some(libc::EINVAL) => again(&open).and_then(|own| set(&own).and_then(|()| attach(own, open))),
+        other => other,
+    }
+}
+
+/// Adds flags to a mount and to all below it.
+fn restrict(mount: &OwnedFd, flags: MountAttrFlags) -> io::Result<()> {
+    set(mount, flags, libc::AT_RECURSIVE)
+}
+
+/// It also becomes private: a copy of a mount of the host would else pass on what is mounted in it, either way.
+fn set(mount: &dyn AsFd, flags: MountAttrFlags, how: libc::c_int) -> io::Result<()> {
+    let times = if flags.contains(MountAttrFlags::MOUNT_ATTR_STRICTATIME) { libc::MOUNT_ATTR__ATIME } else { 0 };
+    let wish = libc::mount_attr { attr_set: flags.bits().into(), attr_clr: times, propagation: libc::MS_PRIVATE, userns_fd: 0 };
+    let (mount, how) = (mount.as_fd().as_raw_fd(), libc::AT_EMPTY_PATH | how);
+    // SAFETY: the path and the wish outlive the call, and the wish has the size that is told.
+    #[expect(unsafe_code, reason = "no crate that is used here has this call")]
+    let result = unsafe { libc::syscall(libc::SYS_mount_setattr, mount, c"".as_ptr(), how, &raw const wish, size_of_val(&wish)) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}

@@ -1,0 +1,32 @@
+//! A host that has only the second version of control groups. This machine's controllers may be the first version's: then there are none in it.
+
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
+
+use super::fixture::Host;
+
+const GROUPS: &str = "/sys/fs/cgroup";
+
+/// The runtime and all that it starts see what this thread sees.
+fn leave_only_the_unified_tree() {
+    let none: Option<&str> = None;
+    let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap();
+    let tree = mounts.lines().find_map(|line| line.split_once(" cgroup2 ")?.0.split(' ').nth(1)).unwrap();
+    unshare(CloneFlags::CLONE_NEWNS).unwrap();
+    mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none).unwrap();
+    mount(Some(tree), GROUPS, none, MsFlags::MS_BIND, none).unwrap();
+}
+
+#[tokio::test]
+async fn a_container_is_born_in_its_group_and_held_to_its_devices() {
+    leave_only_the_unified_tree();
+    let host = Host::new().await;
+    let script = "grep ^0: /proc/self/cgroup; grep -qx $$ /sys/fs/cgroup/cgroup.procs && echo member; mkdir /sys/fs/cgroup/x 2>/dev/null || echo fixed; \
+                  head -c1 /dev/zero | wc -c; mknod /dev/log c 1 11 && (: </dev/log) 2>/dev/null || echo held";
+    // One with a volume enters its group later.
+    for image in ["busybox", "busybox-with-volume"] {
+        let (text, _) = host.run(script, |spec| spec.container.image = image.to_owned()).await;
+        assert_eq!(text, "0::/\nmember\nfixed\n1\nheld\n", "{image}");
+    }
+    host.assert_clean();
+}
