@@ -6,8 +6,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use cluster_client::model::ServiceView;
-use cluster_client::{Client, Failure, Target, request_id};
+use cluster_client::{Client, Failure, ServiceView, Target, request_id};
 use serde_json::json;
 
 use super::meter::{line, machine_cpu, percentiles};

@@ -31,17 +31,18 @@ impl HostNetwork {
         let netfilter = self.shared.rules.lock().await;
         let before = netfilter.generation()?;
         nft::apply(&rules.document()).await?;
-        Ok(Guard::written(before, netfilter.generation()?))
+        Ok(Guard::written(Some(before), netfilter.generation()?))
     }
 
     /// Changes the table. On a thread that may wait: the kernel takes one transaction at a time, and a large one takes long.
-    pub(super) async fn write_steps(&self, steps: Vec<Step>) -> Result<Guard, NetworkError> {
+    pub(super) async fn write_steps(&self, steps: Vec<Step>, guard: &Guard) -> Result<Guard, NetworkError> {
         let (netfilter, table) = (Arc::clone(&self.shared.rules).lock_owned().await, self.shared.places.table.clone());
+        let known = guard.generation;
         let write = move || {
             let batch = batch(&table, &steps);
-            let before = netfilter.generation()?;
             netfilter.commit(&batch)?;
-            Ok(Guard::written(before, netfilter.generation()?))
+            // Steps mend nothing: what somebody did before them is still the audit's to find.
+            Ok(Guard::written(known, netfilter.generation()?))
         };
         tokio::task::spawn_blocking(write).await.map_err(NetworkError::kernel("changing the rules"))?
     }
@@ -91,9 +92,9 @@ impl HostNetwork {
 
 impl Guard {
     /// Of rules that were written just now, between two counts of the kernel.
-    fn written(before: u32, after: u32) -> Self {
+    fn written(before: Option<u32>, after: u32) -> Self {
         // One step: nobody else made one meanwhile.
-        let generation = (after == before.wrapping_add(1)).then_some(after);
+        let generation = Some(after).filter(|after| before == Some(after.wrapping_sub(1)));
         Self { generation, written: Some(Instant::now()), listing: None }
     }
 

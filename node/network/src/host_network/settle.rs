@@ -86,7 +86,7 @@ impl HostNetwork {
         state.guard = match state.rules.turn(basis) {
             Change::Whole => self.write_whole(state.rules.rules()).await?,
             Change::Steps(steps) if steps.is_empty() => return Ok(()),
-            Change::Steps(steps) => match self.write_steps(steps).await {
+            Change::Steps(steps) => match self.write_steps(steps, &state.guard).await {
                 Ok(guard) => guard,
                 Err(error) => {
                     tracing::warn!(%error, "a change of the rules was refused; all of them are written");
