@@ -11,7 +11,6 @@ mod network;
 mod place;
 mod scale;
 mod start;
-mod start_reference;
 mod top;
 mod trial;
 

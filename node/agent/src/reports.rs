@@ -3,7 +3,7 @@
 //! The worker puts statuses in; the session takes batches out, and hears how many of them were committed. Whatever a broken session left
 //! unconfirmed is told again in the next.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -19,6 +19,8 @@ const BATCH_TEXT: usize = 512 * 1024;
 
 /// After a message, news waits this long for more, so that what happens together travels together. After a rest it goes at once.
 const GATHER: Duration = Duration::from_millis(5);
+/// It waits as long again for each task that is on its way, up to this: each message costs the managers a write and every host a view.
+const GATHER_MOST: Duration = Duration::from_millis(60);
 /// A state that a task is only passing through waits this long: mostly the next one has replaced it by then, and the managers' log is spared.
 const PASSING: Duration = Duration::from_millis(250);
 
@@ -33,6 +35,8 @@ pub(crate) struct Reports {
 #[derive(Debug, Default)]
 struct Inner {
     waiting: BTreeMap<TaskId, TaskStatus>,
+    /// Tasks whose newest state is one that they pass through.
+    under_way: BTreeSet<TaskId>,
     /// When something that waits should be sent.
     due: Option<Instant>,
     /// When something was last sent.
@@ -50,7 +54,13 @@ impl Reports {
         clip(&mut status.message);
         status.error.as_mut().map(clip);
         let mut inner = self.lock();
-        let due = if is_passing(status.state) { Instant::now() + PASSING } else { inner.soon() };
+        let due = if is_passing(status.state) {
+            inner.under_way.insert(task);
+            Instant::now() + PASSING
+        } else {
+            inner.under_way.remove(&task);
+            inner.soon()
+        };
         inner.hurry(due);
         inner.waiting.insert(task, status);
         drop(inner);
@@ -59,7 +69,9 @@ impl Reports {
 
     /// Nobody asks for the task any more.
     pub(crate) fn forget(&self, task: TaskId) {
-        self.lock().waiting.remove(&task);
+        let mut inner = self.lock();
+        inner.waiting.remove(&task);
+        inner.under_way.remove(&task);
     }
 
     /// Waits until something should be sent.
@@ -148,7 +160,8 @@ impl Inner {
     /// The next moment at which news may go: now, unless something has just gone.
     fn soon(&self) -> Instant {
         let now = Instant::now();
-        self.taken.map_or(now, |taken| now.max(taken + GATHER))
+        let gather = GATHER.saturating_mul(u32::try_from(self.under_way.len() + 1).unwrap_or(u32::MAX)).min(GATHER_MOST);
+        self.taken.map_or(now, |taken| now.max(taken + gather))
     }
 }
 

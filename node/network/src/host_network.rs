@@ -90,6 +90,8 @@ struct Shared {
     leaving: StdMutex<BTreeMap<Ipv4Addr, TaskId>>,
     /// Held while they are.
     forgetting: Mutex<()>,
+    /// Told when a task waits for an address.
+    wanted_back: Notify,
     report: watch::Sender<NodeNetwork>,
     /// Told when an address came free or a network became known.
     moved: Notify,

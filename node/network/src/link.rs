@@ -19,8 +19,16 @@ const HOST_MAC: [u8; 6] = [0xee; 6];
 /// The container's end.
 const INSIDE: &str = "eth0";
 
+/// The container's end of its link.
+pub(crate) struct Inside {
+    handle: Handle,
+    index: u32,
+    /// The largest packet of both ends.
+    pub(crate) mtu: u32,
+}
+
 /// Inside a new namespace: makes the pair, with its other end as `link` in the namespace `host`, and the way to the gateway.
-pub(crate) async fn plug(inside: &Handle, link: &str, mtu: u32, host: RawFd) -> Result<(), NetworkError> {
+pub(crate) async fn plug(inside: Handle, link: &str, mtu: u32, host: RawFd) -> Result<Inside, NetworkError> {
     let peer = LinkMessageBuilder::<LinkUnspec>::new().name(link).address(HOST_MAC.to_vec()).mtu(mtu).setns_by_fd(host).build();
     let pair = LinkVeth::new(INSIDE, link).mtu(mtu).set_info_data(InfoData::Veth(InfoVeth::Peer(peer))).build();
     inside.link().add(pair).execute().await.map_err(NetworkError::kernel("making a veth pair"))?;
@@ -29,7 +37,7 @@ pub(crate) async fn plug(inside: &Handle, link: &str, mtu: u32, host: RawFd) -> 
         inside.link().set(up).execute().await.map_err(NetworkError::kernel("bringing a container's link up"))?;
     }
     // Its number is not told beforehand: some kernels put links of their own into each namespace.
-    let index = link_index(inside, INSIDE).await?;
+    let index = link_index(&inside, INSIDE).await?;
     inside
         .neighbours()
         .add(index, IpAddr::V4(GATEWAY))
@@ -39,14 +47,17 @@ pub(crate) async fn plug(inside: &Handle, link: &str, mtu: u32, host: RawFd) -> 
         .await
         .map_err(NetworkError::kernel("giving a container its neighbour"))?;
     let gateway = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(GATEWAY, 32).output_interface(index).scope(RouteScope::Link);
-    inside.route().add(gateway.build()).execute().await.map_err(NetworkError::kernel("giving a container its gateway"))
+    inside.route().add(gateway.build()).execute().await.map_err(NetworkError::kernel("giving a container its gateway"))?;
+    Ok(Inside { handle: inside, index, mtu })
 }
 
 /// Inside: gives the container its addresses. All goes through the gateway, from the first address; to a further network from its own.
-pub(crate) async fn give(inside: &Handle, mtu: u32, addresses: &[TaskAddress], subnets: &[Subnet]) -> Result<(), NetworkError> {
-    let index = link_index(inside, INSIDE).await?;
-    let fit = LinkUnspec::new_with_index(index).mtu(mtu).build();
-    inside.link().set(fit).execute().await.map_err(NetworkError::kernel("fitting a container's link"))?;
+pub(crate) async fn give(end: &Inside, mtu: u32, addresses: &[TaskAddress], subnets: &[Subnet]) -> Result<(), NetworkError> {
+    let (inside, index) = (&end.handle, end.index);
+    if mtu != end.mtu {
+        let fit = LinkUnspec::new_with_index(index).mtu(mtu).build();
+        inside.link().set(fit).execute().await.map_err(NetworkError::kernel("fitting a container's link"))?;
+    }
     for has in addresses {
         let added = inside.address().add(index, IpAddr::V4(has.address), 32).execute().await;
         added.map_err(NetworkError::kernel("giving a container its address"))?;

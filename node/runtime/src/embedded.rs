@@ -35,6 +35,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
 use cluster_types::{Check, Observed, Payload, TaskId};
+use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedMutexGuard, broadcast};
 
@@ -82,7 +83,7 @@ impl EmbeddedRuntime {
         if !rustix::process::geteuid().is_root() {
             return Err(RuntimeError::Failed("containers need root: run the daemon as root".to_owned()));
         }
-        private_dir(&config.data_dir.join("containers")).map_err(failed("make the runtime's directory"))?;
+        make_dirs(&config.data_dir).map_err(failed("make the runtime's directory"))?;
         private_dir(&config.volumes_dir).and_then(|()| volumes::clear(&config.volumes_dir)).map_err(failed("open the volumes"))?;
         let layout = Layout::detect().map_err(failed("read /sys/fs/cgroup"))?;
         let boot = boot_id().map_err(failed("read the boot id"))?;
@@ -122,6 +123,16 @@ impl EmbeddedRuntime {
         let (image, _) = self.shared.config.images.ensure(&config.spec.container.image).await?;
         Ok(prepare::record(&self.shared, config, image, None))
     }
+}
+
+fn make_dirs(data_dir: &Path) -> std::io::Result<()> {
+    let containers = data_dir.join("containers");
+    private_dir(&containers)?;
+    // ext4 then gives each container a part of the disk of its own. In one part it may search past all files that were deleted of late, for each
+    // new one. Other file systems refuse the hint.
+    let containers = std::fs::File::open(containers)?;
+    let _ = ioctl_getflags(&containers).and_then(|flags| ioctl_setflags(&containers, flags | IFlags::TOPDIR));
+    crate::floor::lay(data_dir)
 }
 
 /// Names what was being done when a step failed.

@@ -14,6 +14,7 @@ mod docker_socket;
 pub mod embedded;
 pub mod exec;
 pub mod fake;
+mod floor;
 pub mod grant;
 pub mod log;
 pub mod open_files;

@@ -1,7 +1,8 @@
 //! What is kept on disk of one container, in a folder of its own below the runtime's: enough to start it, and to find it again after the
 //! agent died. The agent writes `container.json`, the shim `state.json` and `exit.json`.
 //!
-//! Only `exit.json` is forced to the disk: after a power loss every container has ended, and all that can be told of it is that.
+//! Nothing of a task is forced to the disk. After a power loss every container has ended; one whose end was not told by then counts as lost, as
+//! if the power had gone a moment earlier.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ContainerConfig;
 use crate::cgroup::Layout;
+use crate::floor;
 use crate::grant::Edits;
 use crate::log::LogLimits;
 use crate::process_id::ProcessId;
@@ -155,6 +157,10 @@ impl Folder {
     /// The data of those that go with it.
     pub(crate) fn own_volumes(&self) -> PathBuf {
         self.0.join("volumes")
+    }
+    /// What lies below the image of every container of its runtime.
+    pub(crate) fn floor(&self) -> PathBuf {
+        self.0.ancestors().nth(2).unwrap_or(&self.0).join(floor::NAME)
     }
     pub(crate) fn upper(&self) -> PathBuf {
         self.0.join("upper")

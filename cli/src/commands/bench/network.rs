@@ -9,8 +9,7 @@ use cluster_network::bench::{Figures, Plan, measure};
 use serde_json::{Value, json};
 
 use super::failed;
-use super::meter::{Meter, line, percentiles};
-use super::start::machine_cpu;
+use super::meter::{Meter, line, machine_cpu, percentiles};
 
 /// Flags of `bench network`.
 #[derive(Debug, Args)]
@@ -30,9 +29,9 @@ impl Network {
     /// Measures.
     pub(crate) fn run(self) -> Result<(), Failure> {
         let plan = Plan { services: self.services, endpoints: usize::from(self.endpoints), connections: self.connections };
-        let (meter, busy) = (Meter::start(), machine_cpu());
+        let (meter, busy) = (Meter::start(), machine_cpu().as_secs_f64());
         let measured = measure(plan).map_err(failed)?;
-        let (reading, busy) = (meter.read(), machine_cpu() - busy);
+        let (reading, busy) = (meter.read(), machine_cpu().as_secs_f64() - busy);
         let mut figures = figures(measured);
         figures["services"] = json!(self.services);
         figures["endpoints"] = json!(self.endpoints);

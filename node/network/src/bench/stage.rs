@@ -68,7 +68,7 @@ async fn make_outside(path: &std::path::Path) -> Result<(), NetworkError> {
     let step = "making the machine beside the host";
     let host = std::fs::File::open("/proc/thread-self/ns/net").map_err(NetworkError::file(step))?;
     let inside = namespace::create(path.to_owned()).await?;
-    link::plug(&inside, INTERFACE, MTU, host.as_raw_fd()).await?;
+    let inside = link::plug(inside, INTERFACE, MTU, host.as_raw_fd()).await?;
     link::give(&inside, MTU, &[TaskAddress { network: DEFAULT_NETWORK, address: OUTSIDE }], &[]).await?;
     let (connection, handle, _) = rtnetlink::new_connection().map_err(NetworkError::file(step))?;
     tokio::spawn(connection);

@@ -169,9 +169,7 @@ pub(crate) async fn carry_out(handle: &Handle, places: &Places, operations: &[Op
     if operations.is_empty() {
         return Ok(());
     }
-    let seen = see_links(handle, places).await?;
-    let device = seen.links.get(&places.device).map(|link| link.index);
-    let entry = entry::Writer { handle, places, device, links: &seen.links };
+    let entry = entry::Writer { handle, places, device: link_index(handle, &places.device).await.ok() };
     let mut failed = Ok(());
     // Puts of one kind do not need each other, but policy rules need their end and come last.
     let is_policy = |operation: &&Operation| matches!(operation, Operation::Put(Entry::Policy(_)));

@@ -9,6 +9,9 @@ use super::*;
 use crate::fabric::{Entry, Operation, Target, desired};
 use crate::{link, namespace};
 
+/// How long the connections of an ended container wait for those of others: the kernel walks over its whole table each time, some ten
+/// milliseconds of a processor however empty it is.
+const GATHER: Duration = Duration::from_millis(200);
 /// How long an address may still be another task's, and a network unknown.
 const PATIENCE: Duration = Duration::from_secs(5);
 
@@ -50,6 +53,7 @@ impl HostNetwork {
                 Err(error) if state.closed || Instant::now() >= deadline => return Err(error),
                 Err(_) => drop(state),
             }
+            self.shared.wanted_back.notify_one();
             let _ = tokio::time::timeout_at(deadline, moved).await;
         }
     }
@@ -97,6 +101,10 @@ impl HostNetwork {
         let network = self.clone();
         tokio::spawn(async move {
             let _turn = network.shared.forgetting.lock().await;
+            if network.leaving().is_empty() {
+                return;
+            }
+            let _ = tokio::time::timeout(GATHER, network.shared.wanted_back.notified()).await;
             let gone: BTreeSet<Ipv4Addr> = network.leaving().keys().copied().collect();
             network.forget_connections(gone.clone(), Which::Ongoing).await;
             network.leaving().retain(|address, _| !gone.contains(address));
@@ -158,13 +166,15 @@ impl HostNetwork {
     pub(super) async fn equip(
         &self,
         state: &mut State,
-        inside: &rtnetlink::Handle,
+        inside: &link::Inside,
         record: &Record,
         subnets: &[Subnet],
     ) -> Result<(), NetworkError> {
         let mtu = pool::mtu(state);
         link::give(inside, mtu, &record.attachment.addresses, subnets).await?;
-        link::raise(&self.shared.handle, &self.link(record.index), mtu).await?;
+        if mtu != inside.mtu {
+            link::raise(&self.shared.handle, &self.link(record.index), mtu).await?;
+        }
         let routes = self.routes(record);
         let puts: Vec<Operation> = routes.iter().cloned().map(Operation::Put).collect();
         kernel::carry_out(&self.shared.handle, &self.shared.places, &puts).await?;
@@ -218,7 +228,7 @@ impl HostNetwork {
             record.attachment.addresses.iter().skip(1).map_while(subnet).collect::<Vec<_>>()
         };
         let inside = namespace::open(record.attachment.netns.clone()).await?;
-        self.plug(&inside, record.index, pool::mtu(state)).await?;
+        let inside = self.plug(inside, record.index, pool::mtu(state)).await?;
         self.equip(state, &inside, &record, &subnets).await
     }
 }

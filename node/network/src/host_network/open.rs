@@ -38,6 +38,7 @@ impl HostNetwork {
             askers: RwLock::default(),
             leaving: StdMutex::default(),
             forgetting: Mutex::default(),
+            wanted_back: Notify::new(),
             report: watch::Sender::default(),
             moved: Notify::new(),
             state: Mutex::new(State {

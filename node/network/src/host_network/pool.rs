@@ -5,17 +5,19 @@ use crate::places::OVERHEAD;
 use crate::{link, namespace};
 use std::os::fd::AsRawFd as _;
 use std::path::Path;
+use std::time::Duration;
 
 /// Namespaces that wait for a container.
 const PREPARED: usize = 4;
+/// The container that took one starts first.
+const AFTERWARDS: Duration = Duration::from_millis(100);
 /// The largest packet of containers where the host's is not known yet.
 const USUAL_MTU: u32 = 1500 - OVERHEAD;
 
 /// A namespace that waits.
 pub(super) struct Prepared {
     pub(super) index: u32,
-    /// Reaches its inside.
-    pub(super) inside: rtnetlink::Handle,
+    pub(super) inside: link::Inside,
 }
 
 impl HostNetwork {
@@ -40,15 +42,13 @@ impl HostNetwork {
         }
     }
 
-    async fn make(&self, index: u32, mtu: u32) -> Result<rtnetlink::Handle, NetworkError> {
-        let inside = namespace::create(self.netns(index)).await?;
-        self.plug(&inside, index, mtu).await?;
-        Ok(inside)
+    async fn make(&self, index: u32, mtu: u32) -> Result<link::Inside, NetworkError> {
+        self.plug(namespace::create(self.netns(index)).await?, index, mtu).await
     }
 
-    pub(super) async fn plug(&self, inside: &rtnetlink::Handle, index: u32, mtu: u32) -> Result<(), NetworkError> {
-        link::plug(inside, &self.link(index), mtu, self.shared.host.as_raw_fd()).await?;
-        link::raise(&self.shared.handle, &self.link(index), mtu).await
+    pub(super) async fn plug(&self, inside: rtnetlink::Handle, index: u32, mtu: u32) -> Result<link::Inside, NetworkError> {
+        let inside = link::plug(inside, &self.link(index), mtu, self.shared.host.as_raw_fd()).await?;
+        link::raise(&self.shared.handle, &self.link(index), mtu).await.map(|()| inside)
     }
 
     /// Ends a namespace and its link, and gives the number back.
@@ -60,8 +60,10 @@ impl HostNetwork {
 
     /// Prepares namespaces in the background until enough wait.
     pub(super) fn refill(&self) {
-        let network = self.clone();
+        let shared = Arc::downgrade(&self.shared);
         tokio::spawn(async move {
+            tokio::time::sleep(AFTERWARDS).await;
+            let Some(network) = shared.upgrade().map(|shared| Self { shared }) else { return };
             loop {
                 let mut state = network.shared.state.lock().await;
                 if state.closed || state.prepared.len() >= PREPARED {

@@ -17,7 +17,6 @@ use nix::unistd::Pid;
 use super::attach::Attached;
 use super::launch::{Launch, LaunchError, failed};
 use super::message::{self, Reply};
-use super::slim;
 use super::stdio::{self, Ours};
 use super::void::Void;
 use crate::log::writer::LogWriter;
@@ -164,7 +163,6 @@ impl<'a> Keeper<'a> {
 
     /// Stays until the own child ended.
     fn keep_child(mut self, init: Pid, children: &SignalFd) {
-        slim::slim();
         let code = loop {
             if let Some(code) = reap(init, children) {
                 break code;
@@ -235,7 +233,7 @@ impl<'a> Keeper<'a> {
         remove_cgroup(self.record);
         let exit = Exit { code, oom, at: now_ns() / 1_000_000, error };
         // Without this file the agent reports an unknown end: it is all that can be done on a full disk.
-        let _ = record::save(&self.folder.exit(), &exit, true);
+        let _ = record::save(&self.folder.exit(), &exit, self.record.config.is_lasting());
         self.attached.part();
     }
 

@@ -54,7 +54,7 @@ fn prepare(folder: &Folder, record: &Record) -> io::Result<Vec<PathBuf>> {
         // It is there from the second start on, or the container has put something else in its place.
         let _ = File::create_new(folder.upper().join(DOCKER_MARK.trim_start_matches('/')));
     }
-    lower_dirs(folder, &record.layers)
+    Ok(record.layers.iter().rev().cloned().chain([folder.floor()]).collect())
 }
 
 /// The layers with the topmost first; an image without any has an empty one.

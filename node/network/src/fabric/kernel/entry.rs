@@ -1,6 +1,5 @@
 //! One operation as a message to the kernel.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 use netlink_packet_route::AddressFamily;
@@ -9,7 +8,7 @@ use netlink_packet_route::route::{RouteMessage, RouteScope, RouteType};
 use netlink_packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use rtnetlink::{Error, Handle, RouteMessageBuilder};
 
-use super::{Link, PROTOCOL};
+use super::{PROTOCOL, link_index};
 use crate::NetworkError;
 use crate::fabric::{Entry, Operation, Policy, Target};
 use crate::places::{LOOPBACK, Mac, NODE_MARK, Places};
@@ -21,7 +20,6 @@ pub(crate) struct Writer<'a> {
     pub(crate) places: &'a Places,
     /// The number of the VXLAN device.
     pub(crate) device: Option<u32>,
-    pub(crate) links: &'a BTreeMap<String, Link>,
 }
 
 impl Writer<'_> {
@@ -50,7 +48,7 @@ impl Writer<'_> {
                 neighbour.state(NeighbourState::Permanent).replace().execute().await
             }
             Entry::Route { table, destination, target } => {
-                self.handle.route().add(self.route(*table, *destination, target)?).replace().execute().await
+                self.handle.route().add(self.route(*table, *destination, target).await?).replace().execute().await
             }
             Entry::Policy(policy) => {
                 let mut request = self.handle.rule().add();
@@ -73,7 +71,7 @@ impl Writer<'_> {
                 self.handle.neighbours().del(neighbour(self.device()?, AddressFamily::Inet, *address, *mac)).execute().await
             }
             Entry::Route { table, destination, target } => {
-                self.handle.route().del(self.route(*table, *destination, target)?).execute().await
+                self.handle.route().del(self.route(*table, *destination, target).await?).execute().await
             }
             Entry::Policy(policy) => self.handle.rule().del(self.policy(*policy)).execute().await,
         };
@@ -84,7 +82,7 @@ impl Writer<'_> {
         self.device.ok_or_else(|| NetworkError::kernel("finding the overlay's device")("it is missing"))
     }
 
-    fn route(&self, table: u32, destination: Subnet, target: &Target) -> Result<RouteMessage, NetworkError> {
+    async fn route(&self, table: u32, destination: Subnet, target: &Target) -> Result<RouteMessage, NetworkError> {
         let route = RouteMessageBuilder::<Ipv4Addr>::new()
             .destination_prefix(destination.base(), destination.prefix())
             .table_id(table)
@@ -96,10 +94,7 @@ impl Writer<'_> {
                 route.kind(RouteType::Local).scope(RouteScope::Host).output_interface(LOOPBACK).priority(self.places.metric).build()
             }
             Target::Unreachable => route.kind(RouteType::Unreachable).priority(self.places.metric).build(),
-            Target::Container(name) => {
-                let link = self.links.get(name).ok_or("its link is missing").map_err(NetworkError::kernel("routing to a container"))?;
-                route.output_interface(link.index).scope(RouteScope::Link).build()
-            }
+            Target::Container(name) => route.output_interface(link_index(self.handle, name).await?).scope(RouteScope::Link).build(),
         })
     }
 
