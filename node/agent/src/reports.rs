@@ -19,8 +19,9 @@ const BATCH_TEXT: usize = 512 * 1024;
 
 /// After a message, news waits this long for more, so that what happens together travels together. After a rest it goes at once.
 const GATHER: Duration = Duration::from_millis(5);
-/// It waits as long again for each task that is on its way, up to this: each message costs the managers a write and every host a view.
-const GATHER_MOST: Duration = Duration::from_millis(60);
+/// That a task runs waits so much longer for each other one that is on its way, up to `PASSING`: each message costs the managers a pass over the
+/// service, and every host a view of it.
+const GATHER_EACH: Duration = Duration::from_millis(3);
 /// A state that a task is only passing through waits this long: mostly the next one has replaced it by then, and the managers' log is spared.
 const PASSING: Duration = Duration::from_millis(250);
 
@@ -59,7 +60,8 @@ impl Reports {
             Instant::now() + PASSING
         } else {
             inner.under_way.remove(&task);
-            inner.soon()
+            let others = if status.state == TaskState::Running { u32::try_from(inner.under_way.len()).unwrap_or(u32::MAX) } else { 0 };
+            inner.after(GATHER + GATHER_EACH.saturating_mul(others).min(PASSING))
         };
         inner.hurry(due);
         inner.waiting.insert(task, status);
@@ -128,7 +130,7 @@ impl Reports {
         // Newest first, so that of two unconfirmed statuses of a task the newer one stays.
         while let Some((task, status)) = inner.sent.pop_back() {
             inner.waiting.entry(task).or_insert(status);
-            let due = inner.soon();
+            let due = inner.after(GATHER);
             inner.hurry(due);
         }
         drop(inner);
@@ -158,9 +160,8 @@ impl Inner {
     }
 
     /// The next moment at which news may go: now, unless something has just gone.
-    fn soon(&self) -> Instant {
+    fn after(&self, gather: Duration) -> Instant {
         let now = Instant::now();
-        let gather = GATHER.saturating_mul(u32::try_from(self.under_way.len() + 1).unwrap_or(u32::MAX)).min(GATHER_MOST);
         self.taken.map_or(now, |taken| now.max(taken + gather))
     }
 }

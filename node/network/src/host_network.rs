@@ -98,7 +98,7 @@ struct Shared {
     state: Mutex<State>,
 }
 
-/// Items of a view that is saved with each change. To write thousands takes longer than to apply one: that is the audit's.
+/// Items, and endpoints, of a view that is saved with each change. To write thousands takes longer than to apply one: that is the audit's.
 const SMALL_VIEW: usize = 500;
 
 /// What is given, what waits, and what the kernel was told. Its lock is held over the kernel's steps: they are short, and two containers
@@ -151,7 +151,7 @@ impl HostNetwork {
             state.told = Arc::clone(items);
             state.unsaved = Some(version);
             self.shared.view.send_replace(state.view());
-            if items.len() <= SMALL_VIEW {
+            if items.len() <= SMALL_VIEW && items.values().flat_map(|item| endpoints(item)).nth(SMALL_VIEW).is_none() {
                 self.shared.save(&mut state);
             }
         }

@@ -1,5 +1,10 @@
 //! The kernel's switches of the host and of each of our links. Of the namespace of the calling thread.
 
+use std::fs::File;
+use std::io::{self, Write as _};
+
+use rustix::fs::{Mode, OFlags, openat};
+
 use crate::NetworkError;
 use crate::places::OVERLAY_PREFIX;
 
@@ -28,7 +33,7 @@ pub(crate) fn forwards() -> bool {
 
 /// This host passes no packets on any more.
 pub(crate) fn stop_forwarding() {
-    settle("ipv4/ip_forward", "0");
+    settle("ipv4", &[("ip_forward", "0")]);
 }
 
 /// Whether some daemon has an overlay here.
@@ -39,22 +44,19 @@ pub(crate) fn has_overlay() -> bool {
 
 /// Switches of one of our own links. 127.0.0.1 of this host may reach containers through published ports; the rules drop 127.0.0.0/8 that
 /// comes from elsewhere. IPv6 is off: no rule looks at it, and whoever is behind the link could make itself this host's router.
-const LINK: [(&str, &str, &str); 5] = [
-    ("ipv6", "disable_ipv6", "1"),
-    ("ipv6", "accept_ra", "0"),
-    ("ipv4", "rp_filter", "0"),
-    ("ipv4", "send_redirects", "0"),
-    ("ipv4", "route_localnet", "1"),
+const LINK: [(&str, &[(&str, &str)]); 2] = [
+    ("ipv6", &[("disable_ipv6", "1"), ("accept_ra", "0")]),
+    ("ipv4", &[("rp_filter", "0"), ("send_redirects", "0"), ("route_localnet", "1")]),
 ];
 
 /// Sets the switches of one of our own links, best before it is up. Says whether one was not as it should be.
 pub(crate) fn settle_link(link: &str) -> bool {
-    LINK.into_iter().fold(false, |changed, (family, name, value)| settle(&format!("{family}/conf/{link}/{name}"), value) || changed)
+    LINK.into_iter().fold(false, |changed, (family, switches)| settle(&format!("{family}/conf/{link}"), switches) || changed)
 }
 
 /// Sets the switches of the link to the other hosts.
 pub(crate) fn settle_underlay(link: &str) -> bool {
-    settle(&format!("ipv4/conf/{link}/rp_filter"), "0")
+    settle(&format!("ipv4/conf/{link}"), &[("rp_filter", "0")])
 }
 
 /// Switches of a container's namespace. Links that it gets have no IPv6; its loopback, which it has already, keeps `::1`.
@@ -64,24 +66,31 @@ pub(crate) fn settle_underlay(link: &str) -> bool {
 /// late packet of it, and the client waits a second or more. The hosts' tables of connections still keep late packets out. Without that
 /// memory the kernel would also give up at once those whose client has not closed its side yet, unless they may last longer than that
 /// minute: now they last one, as usual.
-const INSIDE: [(&str, &str); 3] =
-    [("ipv6/conf/default/disable_ipv6", "1"), ("ipv4/tcp_max_tw_buckets", "0"), ("ipv4/tcp_fin_timeout", "120")];
+const INSIDE: [(&str, &[(&str, &str)]); 2] =
+    [("ipv6/conf/default", &[("disable_ipv6", "1")]), ("ipv4", &[("tcp_max_tw_buckets", "0"), ("tcp_fin_timeout", "120")])];
 
 /// Sets the switches of a new namespace for a container.
 pub(crate) fn settle_inside() {
-    for (name, value) in INSIDE {
-        settle(name, value);
+    for (folder, switches) in INSIDE {
+        settle(folder, switches);
     }
 }
 
-/// Says whether it had to be set. A kernel without IPv6 does not have its switches, and a link that has gone has none: both are fine.
-fn settle(name: &str, value: &str) -> bool {
-    match std::fs::read_to_string(path(name)) {
+/// Says whether one had to be set. A kernel without IPv6 does not have its switches, and a link that has gone has none: both are fine.
+fn settle(folder: &str, switches: &[(&str, &str)]) -> bool {
+    // It is opened once: to find it, the kernel looks past its namesakes of all other namespaces.
+    let Ok(folder) = File::open(path(folder)) else { return false };
+    switches.iter().fold(false, |changed, (name, value)| set(&folder, name, value) || changed)
+}
+
+fn set(folder: &File, name: &str, value: &str) -> bool {
+    let open = |way| openat(folder, name, way | OFlags::CLOEXEC, Mode::empty()).map(File::from).map_err(io::Error::from);
+    match open(OFlags::RDONLY).and_then(io::read_to_string) {
         Ok(has) if has.trim() == value => return false,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return false,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return false,
         _ => {}
     }
-    if let Err(error) = std::fs::write(path(name), value) {
+    if let Err(error) = open(OFlags::WRONLY).and_then(|mut file| file.write_all(value.as_bytes())) {
         tracing::warn!(%error, name, "a switch of a link cannot be set");
     }
     true

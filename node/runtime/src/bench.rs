@@ -1,12 +1,11 @@
 //! `cluster bench start`: how many containers a second this host starts, and what one costs, beside other runtimes on the same bundle.
 //!
 //! A run starts containers that end at once, a few at a time, each from prepared to ended and removed. The other runtimes get the same
-//! spec, root file system (an overlay that stays mounted for all their runs) and namespaces. CPU is that of every process that took part,
-//! by the clock of the control groups they are in.
+//! spec, root file system (an overlay that stays mounted for all their runs) and namespaces. CPU is this whole machine's, the kernel's
+//! workers included: it means something where nothing else runs.
 
 mod bundle;
 mod embedded;
-mod meter;
 mod tool;
 
 use std::path::{Path, PathBuf};
@@ -14,7 +13,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::{EmbeddedRuntime, Runtime, RuntimeError};
+use crate::{EmbeddedRuntime, RuntimeError};
 
 /// What is measured.
 #[derive(Clone)]
@@ -42,7 +41,7 @@ pub struct StartFigures {
     pub parallel: u32,
     /// Containers started, ended and removed, for each second.
     pub per_second: f64,
-    /// CPU milliseconds for one, user and system, of all processes that took part.
+    /// CPU milliseconds for one, of the whole machine.
     pub cpu_ms: f64,
     /// Why there are no figures, when there are none.
     pub error: Option<String>,
@@ -53,12 +52,14 @@ pub struct StartFigures {
 /// # Errors
 /// When the embedded runtime cannot run the container.
 pub async fn start(bench: &StartBench) -> Result<Vec<StartFigures>, RuntimeError> {
-    // A prepared container stays meanwhile: the last one to go would take the control group with it, and its clock.
-    let standby = embedded::config(bench, 0);
-    bench.runtime.prepare(&standby).await?;
-    let all = measure_all(bench).await;
-    bench.runtime.remove(standby.task).await?;
-    all
+    let mut all = vec![embedded::measure(bench).await?];
+    for name in ["runc", "crun"] {
+        if let Some(program) = installed(name) {
+            let failed = |error| StartFigures { error: Some(error), ..figures(bench, name, Duration::ZERO, Duration::ZERO) };
+            all.push(tool::measure(bench, name, &program).await.unwrap_or_else(failed));
+        }
+    }
+    Ok(all)
 }
 
 /// Runs the bench's command once in another OCI runtime, on the same spec and image, and gives what it wrote: to compare what a container
@@ -73,23 +74,13 @@ pub async fn other(bench: &StartBench, name: &str, dir: &Path) -> Result<Option<
     }
 }
 
-async fn measure_all(bench: &StartBench) -> Result<Vec<StartFigures>, RuntimeError> {
-    let meter = meter::CpuMeter::start(bench).map_err(failed("measure CPU time"))?;
-    let mut all = vec![embedded::measure(bench, &meter).await?];
-    for name in ["runc", "crun"] {
-        if let Some(program) = installed(name) {
-            let measured = tool::measure(bench, name, &program, &meter).await;
-            all.push(
-                measured
-                    .unwrap_or_else(|error| StartFigures { error: Some(error), ..figures(bench, name, Duration::ZERO, Duration::ZERO) }),
-            );
-        }
-    }
-    Ok(all)
-}
-
-fn failed<E: std::fmt::Display>(what: &'static str) -> impl FnOnce(E) -> RuntimeError {
-    move |error| RuntimeError::Failed(format!("cannot {what}: {error}"))
+/// How long the processors of this machine have been busy, from `/proc`; zero where that cannot be read.
+#[must_use]
+pub fn machine_cpu() -> Duration {
+    let text = std::fs::read_to_string("/proc/stat").unwrap_or_default();
+    let ticks: Vec<u64> = text.split_whitespace().skip(1).map_while(|field| field.parse().ok()).collect();
+    // User, nice and system; then idle and waiting for a disk; then interrupts, hard and soft.
+    Duration::from_millis([0, 1, 2, 5, 6].iter().filter_map(|field| ticks.get(*field)).sum::<u64>() * 10)
 }
 
 fn installed(name: &str) -> Option<PathBuf> {

@@ -43,14 +43,6 @@ fn cpu() -> f64 {
     fields.filter_map(|field| field.parse::<f64>().ok()).sum::<f64>() / TICKS
 }
 
-/// How long the processors of this machine have been busy, from `/proc`; zero where that cannot be read.
-pub(super) fn machine_cpu() -> Duration {
-    let text = std::fs::read_to_string("/proc/stat").unwrap_or_default();
-    let ticks: Vec<u64> = text.split_whitespace().skip(1).map_while(|field| field.parse().ok()).collect();
-    // User, nice and system; then idle and waiting for a disk; then interrupts, hard and soft.
-    Duration::from_millis([0, 1, 2, 5, 6].iter().filter_map(|field| ticks.get(*field)).sum::<u64>() * 10)
-}
-
 /// Prints a figure as one line, with where it was measured.
 pub(super) fn line(name: &str, mut figures: Value) -> Result<(), Failure> {
     let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();

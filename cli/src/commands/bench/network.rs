@@ -6,10 +6,11 @@ use std::time::Duration;
 use clap::Args;
 use cluster_client::Failure;
 use cluster_network::bench::{Figures, Plan, measure};
+use cluster_runtime::bench::machine_cpu;
 use serde_json::{Value, json};
 
 use super::failed;
-use super::meter::{Meter, line, machine_cpu, percentiles};
+use super::meter::{Meter, line, percentiles};
 
 /// Flags of `bench network`.
 #[derive(Debug, Args)]

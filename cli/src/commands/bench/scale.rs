@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use cluster_client::{Client, Failure, ServiceView, Target, request_id};
+use cluster_runtime::bench::machine_cpu;
 use serde_json::json;
 
-use super::meter::{line, machine_cpu, percentiles};
+use super::meter::{line, percentiles};
 use super::{failed, trial};
 use crate::print;
 

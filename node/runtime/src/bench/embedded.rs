@@ -7,15 +7,14 @@ use std::time::Instant;
 use cluster_types::{ContainerPhase, ContainerSpec, NetworkMode, ServiceId, TaskId, TaskSpec};
 use futures::future::try_join_all;
 
-use super::meter::CpuMeter;
-use super::{StartBench, StartFigures, failed, figures};
+use super::{StartBench, StartFigures, figures, machine_cpu};
 use crate::{ContainerConfig, Runtime, RuntimeError};
 
-pub(super) async fn measure(bench: &StartBench, meter: &CpuMeter) -> Result<StartFigures, RuntimeError> {
+pub(super) async fn measure(bench: &StartBench) -> Result<StartFigures, RuntimeError> {
     // The first one starts the shim.
     one(bench, 1).await?;
     let (next, last) = (AtomicU32::new(2), bench.containers + 2);
-    let (begun, cpu) = (Instant::now(), meter.used().map_err(failed("read the CPU clock"))?);
+    let (begun, cpu) = (Instant::now(), machine_cpu());
     let worker = async || {
         loop {
             let number = next.fetch_add(1, Ordering::Relaxed);
@@ -26,7 +25,7 @@ pub(super) async fn measure(bench: &StartBench, meter: &CpuMeter) -> Result<Star
         }
     };
     try_join_all((0..bench.parallel).map(|_| worker())).await?;
-    let (wall, cpu) = (begun.elapsed(), meter.used().map_err(failed("read the CPU clock"))?.saturating_sub(cpu));
+    let (wall, cpu) = (begun.elapsed(), machine_cpu().saturating_sub(cpu));
     Ok(figures(bench, "cluster", wall, cpu))
 }
 

@@ -7,8 +7,8 @@ use std::time::Instant;
 use futures::future::try_join_all;
 
 use super::bundle::Bundle;
-use super::meter::{CpuMeter, remove_everywhere};
-use super::{StartBench, StartFigures, figures};
+use super::{StartBench, StartFigures, figures, machine_cpu};
+use crate::cgroup::ROOT;
 
 /// A mount namespace for the overlay; crun 1.8 also refuses to work where the empty v2 tree of a hybrid layout is in sight.
 const SCRIPT: &str = r#"
@@ -21,22 +21,22 @@ while [ $i -lt "$COUNT" ]; do
 done
 "#;
 
-pub(super) async fn measure(bench: &StartBench, name: &str, program: &Path, meter: &CpuMeter) -> Result<StartFigures, String> {
+pub(super) async fn measure(bench: &StartBench, name: &str, program: &Path) -> Result<StartFigures, String> {
     let dir = bench.runtime.data_dir().join("bench").join(name);
     let mut bundles = Vec::new();
     for worker in 0..bench.parallel {
         bundles.push(Bundle::make(bench, &dir, worker).await?);
     }
-    let text = |error: std::io::Error| error.to_string();
-    let (begun, cpu) = (Instant::now(), meter.used().map_err(text)?);
+    let (begun, cpu) = (Instant::now(), machine_cpu());
     let workers = bundles.iter().enumerate().map(|(worker, bundle)| {
         let share = bench.containers / bench.parallel + u32::from((worker as u64) < u64::from(bench.containers % bench.parallel));
         let command = command(program, &dir.join("state"), bundle, worker, share);
         async { tokio::task::spawn_blocking(move || run(command)).await.map_err(|error| error.to_string())? }
     });
     let outcome = try_join_all(workers).await;
-    let (wall, cpu) = (begun.elapsed(), meter.used().map_err(text)?.saturating_sub(cpu));
+    let (wall, cpu) = (begun.elapsed(), machine_cpu().saturating_sub(cpu));
     let _ = std::fs::remove_dir_all(&dir);
+    remove_parent(bench);
     outcome.map(|_| figures(bench, name, wall, cpu))
 }
 
@@ -46,8 +46,16 @@ pub(super) async fn output(bench: &StartBench, program: &Path, dir: &Path) -> Re
     let mut command = command(program, &dir.join("state"), &bundle, 0, 1);
     command.stdout(Stdio::piped());
     let outcome = tokio::task::spawn_blocking(move || run(command)).await.map_err(|error| error.to_string());
-    remove_everywhere(Path::new(&bench.runtime.cgroup_parent()));
+    remove_parent(bench);
     outcome?
+}
+
+/// Other runtimes also make the parent of their groups in hierarchies where the embedded one does not look.
+fn remove_parent(bench: &StartBench) {
+    let hierarchies = std::fs::read_dir(ROOT).into_iter().flatten().flatten().map(|entry| entry.path());
+    for root in hierarchies.chain([ROOT.into()]) {
+        let _ = std::fs::remove_dir(root.join(bench.runtime.cgroup_parent().trim_start_matches('/')));
+    }
 }
 
 fn command(program: &Path, state: &Path, bundle: &Bundle, worker: usize, share: u32) -> Command {

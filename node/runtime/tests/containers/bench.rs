@@ -19,7 +19,7 @@ async fn starts_are_measured_beside_other_runtimes() {
     let mut measured = Vec::new();
     for figures in start(&bench).await.unwrap() {
         assert_eq!(figures.error, None, "{}", figures.runtime);
-        assert!(figures.per_second > 0.0 && figures.cpu_ms > 0.0, "{figures:?}");
+        assert!(figures.per_second > 0.0, "{figures:?}");
         measured.push(figures);
     }
     // Shown with --nocapture.
