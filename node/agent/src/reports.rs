@@ -242,6 +242,22 @@ mod tests {
     }
 
     #[test]
+    fn that_a_task_runs_waits_for_those_on_their_way_and_a_failure_does_not() {
+        let waited = |others: u128, state| {
+            let reports = Reports::default();
+            (0..=others).for_each(|task| reports.put(TaskId::from_bits(task), &status(TaskState::Starting)));
+            reports.take(usize::MAX);
+            // Far ahead, so that it does not matter how long this test takes.
+            let taken = Instant::now() + Duration::from_secs(3_600);
+            reports.lock().taken = Some(taken);
+            reports.put(TaskId::from_bits(0), &status(state));
+            reports.lock().due.unwrap() - taken
+        };
+        assert_eq!([0, 10, 1_000].map(|others| waited(others, TaskState::Running) - GATHER), [Duration::ZERO, GATHER_EACH * 10, PASSING]);
+        assert_eq!(waited(1_000, TaskState::Failed), GATHER);
+    }
+
+    #[test]
     fn a_lying_manager_confirms_nothing_that_was_not_sent() {
         let reports = Reports::default();
         reports.committed(u64::MAX);

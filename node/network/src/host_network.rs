@@ -115,6 +115,8 @@ struct State {
     attached: BTreeMap<TaskId, Record>,
     held: BTreeMap<TaskId, Vec<HeldPort>>,
     prepared: Vec<Prepared>,
+    /// How often more were asked for. Only the last wish counts.
+    refills: u64,
     used: BTreeSet<u32>,
     last: u32,
     ingress: Ingress,

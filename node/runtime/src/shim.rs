@@ -87,7 +87,8 @@ fn spawner() -> io::Result<()> {
     nix::sys::prctl::set_name(c"cluster-shim")?;
     let void = Void::make();
     let agent = std::io::stdin();
-    while let Some(received) = message::receive(agent.as_fd())? {
+    let mut packet = vec![0; message::MAX_REQUEST];
+    while let Some(received) = message::receive(agent.as_fd(), &mut packet)? {
         fork::child(|| keep(received, &void))?;
         // The keeper has its own copies of the descriptors; ours ended with the closure.
     }

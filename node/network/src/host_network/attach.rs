@@ -46,8 +46,7 @@ impl HostNetwork {
                         name_servers: name_servers.to_vec(),
                     };
                     let result = self.give(&mut state, task, wish, &subnets).await;
-                    drop(state);
-                    self.refill();
+                    self.refill(&mut state);
                     return result;
                 }
                 Err(error) if state.closed || Instant::now() >= deadline => return Err(error),

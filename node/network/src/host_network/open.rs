@@ -59,8 +59,8 @@ impl HostNetwork {
                 // The interface may not be up yet. The audit tries again.
                 tracing::warn!(%error, "the network is not as the last view wants it yet");
             }
+            network.refill(&mut state);
         }
-        network.refill();
         network.start_audit(news);
         Ok(network)
     }

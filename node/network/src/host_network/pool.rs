@@ -1,4 +1,4 @@
-//! Prepared namespaces: a few always wait, so that a start does not wait for the kernel. They have everything but addresses.
+//! Prepared namespaces: some always wait, so that a start does not wait for the kernel. They have everything but addresses.
 
 use super::*;
 use crate::places::OVERHEAD;
@@ -7,9 +7,9 @@ use std::os::fd::AsRawFd as _;
 use std::path::Path;
 use std::time::Duration;
 
-/// Namespaces that wait for a container.
-const PREPARED: usize = 4;
-/// The container that took one starts first.
+/// Namespaces that wait for a container. To make one is a fifth of a start.
+const PREPARED: usize = 32;
+/// The containers that took some start first: new ones are made when none was asked for so long.
 const AFTERWARDS: Duration = Duration::from_millis(100);
 /// The largest packet of containers where the host's is not known yet.
 const USUAL_MTU: u32 = 1500 - OVERHEAD;
@@ -59,14 +59,14 @@ impl HostNetwork {
     }
 
     /// Prepares namespaces in the background until enough wait.
-    pub(super) fn refill(&self) {
-        let shared = Arc::downgrade(&self.shared);
+    pub(super) fn refill(&self, state: &mut State) {
+        state.refills += 1;
+        let (shared, turn) = (Arc::downgrade(&self.shared), state.refills);
         tokio::spawn(async move {
             tokio::time::sleep(AFTERWARDS).await;
-            let Some(network) = shared.upgrade().map(|shared| Self { shared }) else { return };
-            loop {
+            while let Some(network) = shared.upgrade().map(|shared| Self { shared }) {
                 let mut state = network.shared.state.lock().await;
-                if state.closed || state.prepared.len() >= PREPARED {
+                if state.closed || state.refills != turn || state.prepared.len() >= PREPARED {
                     return;
                 }
                 match network.prepare(&mut state).await {

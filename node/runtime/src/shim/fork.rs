@@ -70,7 +70,7 @@ pub(super) fn split(namespaces: CloneFlags, group: Option<&File>) -> io::Result<
 
 /// As [`child`], for a body that executes a program. The child borrows this process's memory until then, so none is copied and thrown away.
 pub(super) fn to_execute(body: impl Fn() -> i32) -> io::Result<Pid> {
-    let mut stack = vec![0; 256 << 10];
+    let mut stack = [0; 64 << 10];
     let flags = CloneFlags::CLONE_VM | CloneFlags::CLONE_VFORK;
     // SAFETY: this process has one thread, which stands still until the child has executed or ended. The body does not recurse, so the stack is
     // far more than it needs.

@@ -99,14 +99,15 @@ pub(super) struct Received {
 }
 
 /// Waits for the next request; none when the agent is gone.
-pub(super) fn receive(agent: BorrowedFd<'_>) -> io::Result<Option<Received>> {
-    let mut packet = vec![0; MAX_REQUEST];
-    let (length, mut streams) = collect(agent, &mut packet)?;
+pub(super) fn receive(agent: BorrowedFd<'_>, packet: &mut [u8]) -> io::Result<Option<Received>> {
+    let (length, mut streams) = collect(agent, packet)?;
     if streams.is_empty() {
         return Ok(None);
     }
     let reply = streams.remove(0);
     let request = serde_json::from_slice(&packet[..length]).map_err(io::Error::other)?;
+    // What one user ran is not for the next container to find.
+    packet[..length].fill(0);
     Ok(Some(Received { request, reply, streams }))
 }
 

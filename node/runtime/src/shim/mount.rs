@@ -79,5 +79,9 @@ fn set(mount: &dyn AsFd, flags: MountAttrFlags, how: libc::c_int) -> io::Result<
     // SAFETY: the path and the wish outlive the call, and the wish has the size that is told.
     #[expect(unsafe_code, reason = "no crate that is used here has this call")]
     let result = unsafe { libc::syscall(libc::SYS_mount_setattr, mount, c"".as_ptr(), how, &raw const wish, size_of_val(&wish)) };
-    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    match (result, io::Error::last_os_error()) {
+        (0, _) => Ok(()),
+        (_, error) if error.raw_os_error() == Some(libc::ENOSYS) => Err(io::Error::other("containers need Linux 5.12 or later")),
+        (_, error) => Err(error),
+    }
 }

@@ -5,7 +5,7 @@ use std::fs;
 use std::ops::Range;
 
 /// What may still be used below the current stack frame.
-const STACK_MARGIN: usize = 64 * 1024;
+const STACK_MARGIN: usize = 16 * 1024;
 
 /// Size of a page: the kernel rounds to it, and a wrong guess here gives back less.
 const PAGE: usize = 4096;

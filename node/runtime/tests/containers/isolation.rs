@@ -268,3 +268,40 @@ async fn its_streams_and_signals_are_its_own() {
     let (text, _) = host.run(script, |spec| spec.container.user = Some("shop".to_owned())).await;
     assert_eq!(text, "own\nSigIgn:\t0000000000000000\n");
 }
+
+/// CVE-2021-30465: another container swaps a folder of a shared volume for a link, as fast as it can, while this one starts.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_target_that_is_swapped_meanwhile_is_covered_as_judged_or_not_at_all() {
+    use cluster_runtime::Runtime as _;
+    use rustix::fs::{CWD, RenameFlags, renameat_with};
+    let host = Host::new().await;
+    let (shared, source) = (host.dir.path().join("shared"), twin(&host, "source"));
+    let (folder, link) = (shared.join("sub"), shared.join("link"));
+    std::fs::create_dir_all(folder.join("kernel")).unwrap();
+    std::os::unix::fs::symlink("/proc/sys", &link).unwrap();
+    let (_goes_on, ended) = std::sync::mpsc::channel::<()>();
+    std::thread::spawn(move || {
+        while ended.try_recv() == Err(std::sync::mpsc::TryRecvError::Empty) {
+            let _ = renameat_with(CWD, &folder, CWD, &link, RenameFlags::EXCHANGE);
+        }
+    });
+    let bind = |source: &std::path::Path, target: &str| Mount {
+        kind: MountKind::Bind { source: source.display().to_string() },
+        target: target.to_owned(),
+        read_only: false,
+    };
+    let (mut started, mut refused) = (0, 0);
+    while started < 10 || refused < 10 {
+        let mounts = vec![bind(&shared, "/shared"), bind(&source, "/shared/sub/kernel")];
+        let task = host.prepare("grep -c ' /proc/sys/kernel ' /proc/mounts", |spec| spec.container.mounts = mounts).await;
+        if host.runtime().start(task, &[]).await.is_ok() {
+            host.ended(task).await;
+            assert_eq!(host.output(task).await, "0\n");
+            started += 1;
+        } else {
+            refused += 1;
+        }
+        host.runtime().remove(task).await.unwrap();
+        assert!(started + refused < 2_000, "{started} started and {refused} were refused");
+    }
+}

@@ -375,3 +375,20 @@ fn the_table_is_replaced_only_when_a_change_is_refused() {
     assert_eq!(change(&[1], "nft flush map ip cluster_test networks"), (false, 1));
     machine.run(async move { network.close().await });
 }
+
+#[test]
+fn a_change_does_not_hide_what_somebody_did_before_it() {
+    let (machine, dir) = (machine(), Dir::new());
+    let (network, _) = attached(&machine, &dir, TaskId::from_bits(1), Vec::new());
+    let place = machine.place.clone();
+    machine.run(async move {
+        let mut state = network.shared.state.lock().await;
+        place.sh("nft flush chain ip cluster_test forward");
+        network.shared.view.send_replace(view(&[1, 2], Vec::new()));
+        network.write_rules(&mut state).await.unwrap();
+        assert!(network.audit_rules(&mut state).await.unwrap());
+        assert!(place.sh("nft list chain ip cluster_test forward").contains("goto inward"));
+        drop(state);
+        network.close().await;
+    });
+}
