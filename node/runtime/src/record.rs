@@ -1,7 +1,7 @@
 //! What is kept on disk of one container, in a folder of its own below the runtime's: enough to start it, and to find it again after the
 //! agent died. The agent writes `container.json`, the shim `state.json` and `exit.json`.
 //!
-//! Nothing of a task is forced to the disk. After a power loss every container has ended; one whose end was not told by then counts as lost, as
+//! The usual life of a task forces nothing to the disk. After a power loss every container has ended; one whose end was not told by then counts as lost, as
 //! if the power had gone a moment earlier.
 
 use std::collections::BTreeMap;

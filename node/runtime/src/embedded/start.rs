@@ -62,7 +62,7 @@ pub(super) async fn launch(shared: &Arc<Shared>, container: &Arc<Container>, ver
 /// How long a start that nobody waits for any more may go on.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Waits until no launcher works in a folder: it holds a lock there.
+/// Waits until no start is under way in a folder: its keeper holds a lock there.
 pub(super) async fn settled(folder: &Folder) {
     let Ok(file) = std::fs::File::open(folder.lock()) else { return };
     let locked = tokio::task::spawn_blocking(move || flock(&file, FlockOperation::LockShared));
@@ -71,7 +71,7 @@ pub(super) async fn settled(folder: &Folder) {
     }
 }
 
-/// A container that did not start has ended. Where it got as far as a PID 1, that ends by itself or by the launcher, and its keeper still
+/// A container that did not start has ended. Where it got as far as a PID 1, that ends by itself, and its keeper still
 /// writes the code.
 async fn not_started(shared: &Arc<Shared>, container: &Arc<Container>, reason: &str) {
     container.set_start_error(reason);
