@@ -28,13 +28,18 @@ pub(super) async fn remove(shared: &Arc<Shared>, task: TaskId) -> Result<(), Run
 
 /// Removes a control group. The kernel gives no sign when the last killed process has left one, so a refusal is tried again for a while.
 pub(super) async fn remove_group(layout: &Layout, group: &str) -> io::Result<()> {
+    // On a thread that may wait: even to find that it is gone takes a lock, for which the keepers of all that end are in line.
+    let remove = async || {
+        let (layout, group) = (layout.clone(), group.to_owned());
+        tokio::task::spawn_blocking(move || layout.remove(&group)).await?
+    };
     for _ in 0..200 {
-        if layout.remove(group).is_ok() {
+        if remove().await.is_ok() {
             return Ok(());
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    layout.remove(group)
+    remove().await
 }
 
 /// The last container takes the parent of the control groups with it. The table stays locked meanwhile, so that no start is in between.
