@@ -335,22 +335,28 @@ async fn a_failed_sync_is_the_end_and_never_retried() {
     log.stop();
 }
 
+/// Fills the disk, and writes until the log has taken its reserve and can make no other. The result is the next index.
+async fn use_up_reserve(disk: &FaultyDisk, log: &mut LogStore) -> u64 {
+    append(log, vec![entry(1, 0)]).await.expect("an entry");
+    // A thread of its own makes the reserve, and may be late.
+    while !disk.has_reserve() {
+        tokio::task::yield_now().await;
+    }
+    disk.set_room(0);
+    let mut next = 1;
+    while disk.segments().len() < 2 {
+        append(log, vec![entry(1, next)]).await.expect("there is room in what was reserved");
+        next += 1;
+    }
+    log.full().wait_for(|full| *full).await.expect("it runs");
+    next
+}
+
 #[tokio::test]
 async fn a_full_disk_is_told_before_it_hurts_and_all_goes_on_when_space_returns() {
     let disk = FaultyDisk::default();
     let mut log = open(&disk).expect("an empty log");
-    append(&mut log, vec![entry(1, 0)]).await.expect("an entry");
-    let mut full = log.full();
-    disk.set_room(0);
-    let mut next = 1;
-    // The reserve is used up at some point, and the next one cannot be made.
-    while !*full.borrow() {
-        append(&mut log, vec![entry(1, next)]).await.expect("there is room in what was reserved");
-        next += 1;
-        if disk.segments().len() > 2 {
-            full.wait_for(|full| *full).await.expect("it runs");
-        }
-    }
+    let next = use_up_reserve(&disk, &mut log).await;
     // What is under way still fits, and what does not waits.
     let (sender, flushed) = <Types>::oneshot();
     let many: Vec<_> = (next..next + 400).map(|index| entry(1, index)).collect();
@@ -359,7 +365,7 @@ async fn a_full_disk_is_told_before_it_hurts_and_all_goes_on_when_space_returns(
     assert!(tokio::time::timeout(Duration::from_millis(300), &mut flushed).await.is_err(), "it waits for room");
     disk.set_room(u64::MAX);
     flushed.await.expect("an answer").expect("written, without a restart");
-    full.wait_for(|full| !*full).await.expect("it runs");
+    log.full().wait_for(|full| !*full).await.expect("it runs");
     log.stop();
     let mut log = open(&disk).expect("a sound log");
     assert_eq!(indexes(&mut log).await, (0..next + 400).collect::<Vec<_>>());
@@ -371,17 +377,7 @@ async fn a_full_disk_is_told_before_it_hurts_and_all_goes_on_when_space_returns(
 async fn a_log_is_not_written_anew_while_its_disk_is_full() {
     let disk = FaultyDisk::default();
     let mut log = open(&disk).expect("an empty log");
-    append(&mut log, vec![entry(1, 0)]).await.expect("an entry");
-    disk.set_room(0);
-    let mut full = log.full();
-    let mut next = 1;
-    while !*full.borrow() {
-        append(&mut log, vec![entry(1, next)]).await.expect("there is room in what was reserved");
-        next += 1;
-        if disk.segments().len() > 2 {
-            full.wait_for(|full| *full).await.expect("it runs");
-        }
-    }
+    use_up_reserve(&disk, &mut log).await;
     assert_eq!(log.renew().await.expect_err("no room").kind(), io::ErrorKind::StorageFull);
     log.save_vote(&Vote::new(2, 1)).await.expect("a vote");
     log.stop();

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::disk::{Disk, DiskFile};
 use crate::log::frame;
-use crate::log::segment::Label;
+use crate::log::segment::{Label, RESERVE};
 
 type Bytes = Arc<Mutex<Vec<u8>>>;
 
@@ -73,6 +73,10 @@ impl FaultyDisk {
     /// Whether any file has these bytes in it.
     pub(super) fn holds(&self, bytes: &[u8]) -> bool {
         self.contents().values().any(|file| file.windows(bytes.len()).any(|window| window == bytes))
+    }
+
+    pub(super) fn has_reserve(&self) -> bool {
+        self.inner().files.contains_key(RESERVE)
     }
 
     pub(super) fn segments(&self) -> Vec<String> {
