@@ -8,6 +8,7 @@ pub mod identity;
 pub mod leadership;
 pub mod membership;
 pub mod propose;
+mod pulse;
 pub mod refound;
 pub mod status;
 mod upkeep;
@@ -99,6 +100,7 @@ impl Raft {
             .map_err(|error| StartError::Stopped(error.to_string()))?;
         let tasks = vec![
             tokio::spawn(leadership::follow(raft.clone(), sender)),
+            tokio::spawn(pulse::run(raft.clone(), config.timing)),
             tokio::spawn(upkeep::run(raft.clone(), log.clone(), config.raft_id)),
             tokio::spawn(vigil::keep(vigil.clone(), raft.clone(), leadership.clone(), peers)),
         ];

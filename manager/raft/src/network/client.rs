@@ -29,7 +29,7 @@ use tonic::{Code, Response, Status};
 use super::contact::Contact;
 use super::dial::Dial;
 use super::matched::Matched;
-use super::pipeline::{self, Appended, Row};
+use super::pipeline::{self, Appended, Beats, Row};
 use super::wire::{Label, MESSAGE_BYTES, PIECE_BYTES, read};
 use crate::machine::FileSnapshot;
 use crate::machine::snapshot::SnapshotFile;
@@ -100,6 +100,7 @@ impl Network {
             matched: self.matched.clone(),
             contact: self.contacts.lock().unwrap_or_else(PoisonError::into_inner).entry(target).or_default().clone(),
             is_for_heartbeats: false,
+            beats: None,
             append_deadline: self.append_deadline,
         }
     }
@@ -133,8 +134,9 @@ pub struct Client {
     vigil: Arc<Vigil>,
     matched: Matched,
     contact: Contact,
-    /// Each append is a call of its own: for one alone that is half the work of a row.
     is_for_heartbeats: bool,
+    /// The row that heartbeats go through, between two of them. openraft would open one for each.
+    beats: Option<Beats>,
     append_deadline: Duration,
 }
 
@@ -191,11 +193,16 @@ impl Client {
     }
 
     /// Sends one heartbeat.
-    async fn beat(&mut self, beat: AppendEntriesRequest<Types>, option: RPCOption) -> Result<StreamAppendResult<Types>, CallError> {
-        let known = beat.prev_log_id;
+    async fn beat(&mut self, beat: AppendEntriesRequest<Types>, deadline: Duration) -> Result<StreamAppendResult<Types>, CallError> {
         self.matched.lead(self.label.target, beat.vote.leader_id.term);
-        let answer = RaftNetworkV2::append_entries(self, beat, option).await;
-        self.checked(answer.map(|answer| answer.into_stream_result(known, known)))
+        let answer = tokio::time::timeout(deadline, Beats::send(self.beats.take(), self.label, self.connected()?, beat)).await;
+        let answer = answer.map_err(|_| self.late(RPCTypes::AppendEntries, deadline).into());
+        let (answer, beats) = match answer.and_then(|answer| answer.map_err(|status| self.failed(&status))) {
+            Ok((answer, beats)) => (Ok(answer), beats),
+            Err(error) => (Err(error), None),
+        };
+        self.beats = beats;
+        self.checked(answer)
     }
 
     /// Opens a row of appends. openraft waits out its pause after a failure where it gives the first one, so nobody is called before.
@@ -266,7 +273,7 @@ impl RaftNetworkV2<Types> for Client {
         Box::pin(async move {
             if self.is_for_heartbeats {
                 let Some(beat) = requests.next().await else { return Ok(futures::stream::empty().boxed()) };
-                let answer = self.beat(beat, option).await;
+                let answer = self.beat(beat, deadline).await;
                 return Ok(futures::stream::iter([answer]).boxed());
             }
             let opened = self.open_row(requests, deadline).await;

@@ -12,6 +12,8 @@ use openraft::OptionalSend;
 use openraft::base::BoxStream;
 use openraft::errors::{RPCError, Timeout};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
@@ -98,6 +100,35 @@ impl Row {
                 Err(_) => {}
             }
         }
+    }
+}
+
+/// A row with nothing under way, for heartbeats. Who gives one up drops the row with it, so no answer is taken for a later one's.
+pub(super) struct Beats {
+    requests: mpsc::Sender<AppendEntriesRequest<Types>>,
+    answers: Streaming<RaftMessage>,
+}
+
+impl Beats {
+    /// Sends one through this row, or a new one. The row comes back unless the peer refused: it ends the row then.
+    pub(super) async fn send(
+        row: Option<Self>,
+        label: Label,
+        client: RaftClient<Channel>,
+        beat: AppendEntriesRequest<Types>,
+    ) -> Result<(StreamAppendResult<Types>, Option<Self>), Status> {
+        let ended = || Status::unavailable("the row of heartbeats has ended");
+        let mut row = match row {
+            Some(row) => row,
+            None => {
+                let (requests, stream) = mpsc::channel(1);
+                Self { requests, answers: open(label, client, ReceiverStream::new(stream)).await?.answers }
+            }
+        };
+        row.requests.try_send(beat).map_err(|_| ended())?;
+        let answer: StreamAppendResult<Types> = read(&row.answers.message().await?.ok_or_else(ended)?)?;
+        let row = answer.is_ok().then_some(row);
+        Ok((answer, row))
     }
 }
 

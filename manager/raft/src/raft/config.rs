@@ -59,7 +59,6 @@ impl Default for Timing {
     /// sooner, see [`super::vigil`]; these times are for machines that vanish and networks that are cut.
     fn default() -> Self {
         Self {
-            // openraft looks five times as often whether something is due: this is most of what an idle manager does.
             heartbeat: Duration::from_millis(250),
             election_min: Duration::from_millis(400),
             election_max: Duration::from_millis(800),

@@ -1,5 +1,6 @@
 //! A call that lasts, such as a session or a watch: its caller is judged again while it does, and cut off when it may no longer.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use http::Response;
@@ -25,7 +26,10 @@ pub(super) struct Watch {
 
 impl Watch {
     pub(super) fn new(claim: Claim, admit: Admit) -> Self {
-        Self { claim, admit, look: interval_at(Instant::now() + PERIOD, PERIOD) }
+        // All calls are looked at in the same instant: an idle process wakes once for them.
+        static FIRST: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
+        let passed = Duration::from_nanos(FIRST.elapsed().subsec_nanos().into());
+        Self { claim, admit, look: interval_at(Instant::now() + PERIOD.saturating_sub(passed), PERIOD) }
     }
 
     /// The call's answer, whose stream ends with the refusal when its caller loses the right to it.

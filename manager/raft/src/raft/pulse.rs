@@ -1,0 +1,41 @@
+//! Keeps openraft's clock still while it has nothing to decide. It looks twenty times a second whether a heartbeat or an election is due, which
+//! was a third of what an idle manager did.
+//!
+//! A leader's heartbeats are sent from here. A follower's clock runs again when its leader's lease has ended, which is before any election is due.
+
+use std::time::Duration;
+
+use openraft::async_runtime::{Instant as _, WatchReceiver as _};
+use openraft::errors::Fatal;
+
+use super::config::Timing;
+use crate::machine::Machine;
+use crate::types::Types;
+
+type Raft = openraft::Raft<Types, Machine>;
+
+/// Until Raft stops.
+pub(super) async fn run(raft: Raft, timing: Timing) {
+    let mut server = raft.server_metrics();
+    loop {
+        let (leads, follows) = {
+            let server = server.borrow_and_update();
+            (server.state.is_leader(), server.current_leader.is_some_and(|leader| leader != server.id))
+        };
+        let rest = match (leads, follows) {
+            (true, _) => raft.trigger().heartbeat().await.map(|()| Some(timing.heartbeat)),
+            (false, true) => lease_left(&raft, timing.election_max).await,
+            (false, false) => Ok(None),
+        };
+        let Ok(rest) = rest else { return };
+        raft.runtime_config().tick(rest.is_none());
+        if let Ok(Err(_)) = tokio::time::timeout(rest.unwrap_or(timing.heartbeat), server.changed()).await {
+            return;
+        }
+    }
+}
+
+async fn lease_left(raft: &Raft, lease: Duration) -> Result<Option<Duration>, Fatal<Types>> {
+    let heard = raft.with_raft_state(|state| state.vote_last_modified()).await?;
+    Ok(heard.and_then(|heard| lease.checked_sub(heard.elapsed())))
+}
