@@ -19,11 +19,13 @@ const BATCH_TEXT: usize = 512 * 1024;
 
 /// After a message, news waits this long for more, so that what happens together travels together. After a rest it goes at once.
 const GATHER: Duration = Duration::from_millis(5);
-/// That a task runs waits so much longer for each other one that is on its way, up to `PASSING`: each message costs the managers a pass over the
+/// That a task runs waits so much longer for each other one that is on its way, up to `LONGEST`: each message costs the managers a pass over the
 /// service, and every host a view of it.
 const GATHER_EACH: Duration = Duration::from_millis(3);
 /// A state that a task is only passing through waits this long: mostly the next one has replaced it by then, and the managers' log is spared.
 const PASSING: Duration = Duration::from_millis(250);
+/// No news waits longer, however many tasks are on their way.
+const LONGEST: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
@@ -57,11 +59,10 @@ impl Reports {
         let mut inner = self.lock();
         let due = if is_passing(status.state) {
             inner.under_way.insert(task);
-            Instant::now() + PASSING
+            Instant::now() + inner.rush().max(PASSING)
         } else {
             inner.under_way.remove(&task);
-            let others = if status.state == TaskState::Running { u32::try_from(inner.under_way.len()).unwrap_or(u32::MAX) } else { 0 };
-            inner.after(GATHER + GATHER_EACH.saturating_mul(others).min(PASSING))
+            inner.after(GATHER + if status.state == TaskState::Running { inner.rush() } else { Duration::ZERO })
         };
         inner.hurry(due);
         inner.waiting.insert(task, status);
@@ -155,6 +156,11 @@ impl Reports {
 }
 
 impl Inner {
+    /// How long news waits for the tasks that are on their way.
+    fn rush(&self) -> Duration {
+        GATHER_EACH.saturating_mul(u32::try_from(self.under_way.len()).unwrap_or(u32::MAX)).min(LONGEST)
+    }
+
     fn hurry(&mut self, latest: Instant) {
         self.due = Some(self.due.map_or(latest, |due| due.min(latest)));
     }
@@ -253,7 +259,7 @@ mod tests {
             reports.put(TaskId::from_bits(0), &status(state));
             reports.lock().due.unwrap() - taken
         };
-        assert_eq!([0, 10, 1_000].map(|others| waited(others, TaskState::Running) - GATHER), [Duration::ZERO, GATHER_EACH * 10, PASSING]);
+        assert_eq!([0, 10, 1_000].map(|others| waited(others, TaskState::Running) - GATHER), [Duration::ZERO, GATHER_EACH * 10, LONGEST]);
         assert_eq!(waited(1_000, TaskState::Failed), GATHER);
     }
 

@@ -40,8 +40,6 @@ fn no_manager() -> Status {
 
 /// How long open calls may take to end when the daemon stops.
 pub(crate) const FAREWELL: Duration = Duration::from_secs(2);
-/// Fewest threads. When many containers end at once, some wait for the kernel's locks on links and groups, and heartbeats must go on.
-const THREADS: usize = 4;
 
 /// A running daemon.
 pub(crate) struct Daemon {
@@ -86,9 +84,7 @@ pub fn run(config: DaemonConfig) -> Result<(), DaemonError> {
     let key = bequest::take();
     // Another file may have its name at the end.
     let program = fs::read_link("/proc/self/exe").map_err(DaemonError::host("finding this program"))?;
-    let threads = std::thread::available_parallelism().map_or(0, usize::from).max(THREADS);
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build();
-    let runtime = runtime.map_err(DaemonError::host("starting the async runtime"))?;
+    let runtime = tokio::runtime::Runtime::new().map_err(DaemonError::host("starting the async runtime"))?;
     let result = runtime.block_on(serve(config, key));
     runtime.shutdown_timeout(FAREWELL);
     match result? {

@@ -34,6 +34,7 @@ use crate::ingress::{Ingress, PortKey};
 use crate::netfilter::Netfilter;
 use crate::places::{MAIN_TABLE, Places, RESOLVER};
 use crate::port::HeldPort;
+use crate::route_socket::RouteSocket;
 use crate::rules::{Draft, Ruleset};
 use crate::saved_view::SavedView;
 use crate::silence::Silence;
@@ -76,6 +77,8 @@ struct Shared {
     /// The host's own network namespace.
     host: File,
     handle: rtnetlink::Handle,
+    /// For the links of containers.
+    links: RouteSocket,
     /// For the rules. Locked for a whole transaction, which goes on when its caller gives up: the next one must not overtake it.
     rules: Arc<Mutex<Netfilter>>,
     /// For the table of connections: may take a while.

@@ -26,6 +26,7 @@ pub mod places;
 pub mod port;
 pub mod probe;
 pub mod requirements;
+mod route_socket;
 pub mod rules;
 mod saved_view;
 mod silence;

@@ -1,7 +1,5 @@
 //! Network namespaces as files: made on a throw-away thread (`unshare` changes the thread for good, so never a worker of the async
 //! runtime), kept alive by a bind mount below the data directory, gone with it.
-//!
-//! What is done inside goes over a netlink socket that the thread made there: a socket stays in the namespace where it was born.
 
 use std::fs::{self, File};
 use std::os::fd::AsFd as _;
@@ -9,66 +7,53 @@ use std::path::{Path, PathBuf};
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
-use rtnetlink::Handle;
 
 use crate::{NetworkError, sysctl};
 
-/// Makes an empty namespace at `path`, and gives a handle to its inside. While the handle lives, so does the namespace.
+/// What a thread does inside a namespace.
+pub(crate) trait Work<T>: FnOnce() -> Result<T, NetworkError> + Send + 'static {}
+
+impl<T, F: FnOnce() -> Result<T, NetworkError> + Send + 'static> Work<T> for F {}
+
+/// Makes an empty namespace at `path`, and works in it.
 ///
 /// # Errors
-/// When the kernel refuses a step; nothing is left then.
-pub(crate) async fn create(path: PathBuf) -> Result<Handle, NetworkError> {
+/// When the kernel refuses a step, or the work fails; nothing is left then.
+pub(crate) async fn create<T: Send + 'static>(path: PathBuf, work: impl Work<T>) -> Result<T, NetworkError> {
+    on_a_thread(move || make(&path).and_then(|()| work()).inspect_err(|_| remove(&path))).await
+}
+
+/// Works in a new namespace that has no file.
+///
+/// # Errors
+/// When the kernel refuses, or the work fails.
+pub(crate) async fn nameless<T: Send + 'static>(work: impl Work<T>) -> Result<T, NetworkError> {
+    on_a_thread(|| unshare(CloneFlags::CLONE_NEWNET).map_err(NetworkError::kernel("making a network namespace")).and_then(|()| work()))
+        .await
+}
+
+/// Works in a namespace.
+///
+/// # Errors
+/// When it is none, the kernel refuses, or the work fails.
+pub(crate) async fn visit<T: Send + 'static>(path: PathBuf, work: impl Work<T>) -> Result<T, NetworkError> {
     on_a_thread(move || {
-        let result = make(&path).and_then(|()| connect());
-        if result.is_err() {
-            remove(&path);
-        }
-        result
+        enter(&File::open(&path).map_err(NetworkError::file("opening a network namespace"))?)?;
+        work()
     })
     .await
 }
 
-/// Makes a namespace that has no file: it ends with the handle to its inside.
-///
-/// # Errors
-/// When the kernel refuses.
-pub(crate) async fn nameless() -> Result<Handle, NetworkError> {
-    on_a_thread(|| {
-        unshare(CloneFlags::CLONE_NEWNET).map_err(NetworkError::kernel("making a network namespace"))?;
-        connect()
-    })
-    .await
+/// Takes the calling thread into a namespace. Only for [`Work`].
+pub(crate) fn enter(namespace: &File) -> Result<(), NetworkError> {
+    setns(namespace.as_fd(), CloneFlags::CLONE_NEWNET).map_err(NetworkError::kernel("entering a network namespace"))
 }
 
-/// A handle to the inside of a namespace.
-///
-/// # Errors
-/// When it is none, or the kernel refuses.
-pub(crate) async fn open(path: PathBuf) -> Result<Handle, NetworkError> {
-    on_a_thread(move || {
-        let file = File::open(&path).map_err(NetworkError::file("opening a network namespace"))?;
-        setns(file.as_fd(), CloneFlags::CLONE_NEWNET).map_err(NetworkError::kernel("entering a network namespace"))?;
-        connect()
-    })
-    .await
-}
-
-async fn on_a_thread(work: impl FnOnce() -> Result<Handle, NetworkError> + Send + 'static) -> Result<Handle, NetworkError> {
+async fn on_a_thread<T: Send + 'static>(work: impl Work<T>) -> Result<T, NetworkError> {
     let (done, result) = tokio::sync::oneshot::channel();
-    let runtime = tokio::runtime::Handle::current();
-    let spawned = std::thread::Builder::new().name("netns".to_owned()).spawn(move || {
-        // The socket is made here and served there.
-        let _entered = runtime.enter();
-        let _ = done.send(work());
-    });
+    let spawned = std::thread::Builder::new().name("netns".to_owned()).spawn(move || drop(done.send(work())));
     spawned.map_err(NetworkError::kernel("starting a thread for a network namespace"))?;
     result.await.map_err(NetworkError::kernel("making a network namespace"))?
-}
-
-fn connect() -> Result<Handle, NetworkError> {
-    let (connection, handle, _) = rtnetlink::new_connection().map_err(NetworkError::kernel("opening netlink in a namespace"))?;
-    tokio::spawn(connection);
-    Ok(handle)
 }
 
 fn make(path: &Path) -> Result<(), NetworkError> {

@@ -73,9 +73,9 @@ impl Netfilter {
     }
 }
 
-/// The kernel's first complaint about a batch. It is done when `send` returns, so nothing is waited for. All complaints are read: the
-/// next batch must not find them.
-fn refusal(socket: &Socket) -> Option<Errno> {
+/// The kernel's first complaint about what was sent with the sequence number 0. It is done when `send` returns, so nothing is waited for. All
+/// complaints are read: the next sender must not find them.
+pub(crate) fn refusal(socket: &Socket) -> Option<Errno> {
     let (mut first, mut bytes) = (None, [0; 1024]);
     loop {
         match recv(socket, &mut bytes, RecvFlags::DONTWAIT) {

@@ -4,10 +4,12 @@
 use std::io::ErrorKind;
 use std::process::{Command, Stdio};
 
+use netlink_packet_route::RouteNetlinkMessage::NewLink;
 use netlink_packet_route::link::LinkMessage;
 use rtnetlink::{LinkVeth, LinkVxlan};
 
 use crate::places::VNI;
+use crate::route_socket::RouteSocket;
 use crate::{NetworkError, namespace, nft};
 
 /// What a host lacks.
@@ -46,13 +48,13 @@ pub async fn check() -> Result<(), Lack> {
     let kernel = |what: &str, error: NetworkError| Lack { what: format!("{what} ({error})"), fix: KERNEL };
     nft::check(RULES).await.map_err(|error| kernel("nftables with address translation in its kernel", error))?;
     // In a namespace that goes with the socket.
-    let inside = namespace::nameless().await.map_err(|error| kernel("network namespaces", error))?;
+    let inside = namespace::nameless(RouteSocket::open).await.map_err(|error| kernel("network namespaces", error))?;
     let links: [(&str, LinkMessage); 2] = [
         ("`veth` links in its kernel", LinkVeth::new("one", "other").build()),
         ("`vxlan` links in its kernel", LinkVxlan::new("overlay", VNI).port(4789).build()),
     ];
     for (what, link) in links {
-        inside.link().add(link).execute().await.map_err(|error| kernel(what, NetworkError::kernel("making one")(error)))?;
+        inside.tell("making one", NewLink(link)).map_err(|error| kernel(what, error))?;
     }
     Ok(())
 }

@@ -2,8 +2,10 @@
 
 use std::fs::File;
 use std::io::{self, Write as _};
+use std::os::fd::{AsFd, OwnedFd};
 
-use rustix::fs::{Mode, OFlags, openat};
+use rustix::fs::{CWD, Mode, OFlags, openat};
+use rustix::mount::{FsMountFlags, FsOpenFlags, MountAttrFlags, fsconfig_create, fsmount, fsopen};
 
 use crate::NetworkError;
 use crate::places::OVERLAY_PREFIX;
@@ -71,19 +73,30 @@ const INSIDE: [(&str, &[(&str, &str)]); 2] =
 
 /// Sets the switches of a new namespace for a container.
 pub(crate) fn settle_inside() {
+    // In the host's `/proc` each namespace would leave folders of the same names, and every later look-up there would go past them all.
+    let own = fsopen("proc", FsOpenFlags::FSOPEN_CLOEXEC).and_then(|proc| {
+        fsconfig_create(&proc)?;
+        fsmount(&proc, FsMountFlags::FSMOUNT_CLOEXEC, MountAttrFlags::empty())
+    });
     for (folder, switches) in INSIDE {
-        settle(folder, switches);
+        match &own {
+            Ok(proc) => settle_at(proc, &format!("sys/net/{folder}"), switches),
+            Err(_) => settle(folder, switches),
+        };
     }
 }
 
 /// Says whether one had to be set. A kernel without IPv6 does not have its switches, and a link that has gone has none: both are fine.
 fn settle(folder: &str, switches: &[(&str, &str)]) -> bool {
-    // It is opened once: to find it, the kernel looks past its namesakes of all other namespaces.
-    let Ok(folder) = File::open(path(folder)) else { return false };
+    settle_at(CWD, &path(folder), switches)
+}
+
+fn settle_at(from: impl AsFd, folder: &str, switches: &[(&str, &str)]) -> bool {
+    let Ok(folder) = openat(from, folder, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()) else { return false };
     switches.iter().fold(false, |changed, (name, value)| set(&folder, name, value) || changed)
 }
 
-fn set(folder: &File, name: &str, value: &str) -> bool {
+fn set(folder: &OwnedFd, name: &str, value: &str) -> bool {
     let open = |way| openat(folder, name, way | OFlags::CLOEXEC, Mode::empty()).map(File::from).map_err(io::Error::from);
     match open(OFlags::RDONLY).and_then(io::read_to_string) {
         Ok(has) if has.trim() == value => return false,

@@ -13,6 +13,7 @@ mod exec;
 mod files;
 mod freeze;
 mod holdings;
+mod huge_pages;
 mod images;
 mod left;
 mod prepare;
@@ -132,7 +133,11 @@ fn make_dirs(data_dir: &Path) -> std::io::Result<()> {
     // new one. Other file systems refuse the hint.
     let containers = std::fs::File::open(containers)?;
     let _ = ioctl_getflags(&containers).and_then(|flags| ioctl_setflags(&containers, flags | IFlags::TOPDIR));
-    crate::floor::lay(data_dir)
+    if let Err(error) = crate::floor::lay(data_dir) {
+        // A full disk must not keep the agent from the containers that run.
+        tracing::warn!(%error, "the layer below all images is not laid: containers start a little slower");
+    }
+    Ok(())
 }
 
 /// Names what was being done when a step failed.

@@ -67,9 +67,8 @@ async fn attach(network: &HostNetwork, number: u32) -> Result<PathBuf, NetworkEr
 async fn make_outside(path: &std::path::Path) -> Result<(), NetworkError> {
     let step = "making the machine beside the host";
     let host = std::fs::File::open("/proc/thread-self/ns/net").map_err(NetworkError::file(step))?;
-    let inside = namespace::create(path.to_owned()).await?;
-    let inside = link::plug(inside, INTERFACE, MTU, host.as_raw_fd()).await?;
-    link::give(&inside, MTU, &[TaskAddress { network: DEFAULT_NETWORK, address: OUTSIDE }], &[]).await?;
+    let inside = namespace::create(path.to_owned(), move || link::plug(INTERFACE, MTU, host.as_raw_fd())).await?;
+    link::give(&inside, MTU, &[TaskAddress { network: DEFAULT_NETWORK, address: OUTSIDE }], &[])?;
     let (connection, handle, _) = rtnetlink::new_connection().map_err(NetworkError::file(step))?;
     tokio::spawn(connection);
     for name in ["lo", INTERFACE] {

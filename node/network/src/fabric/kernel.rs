@@ -20,7 +20,7 @@ pub(crate) mod entry;
 mod read;
 
 /// Marks routes and policy rules as ours.
-pub(super) const PROTOCOL: RouteProtocol = RouteProtocol::Other(67);
+pub(crate) const PROTOCOL: RouteProtocol = RouteProtocol::Other(67);
 /// How many requests are under way at once.
 const AT_ONCE: usize = 64;
 

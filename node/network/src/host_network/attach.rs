@@ -6,7 +6,7 @@ use cluster_types::{Subnet, ViewKey};
 use tokio::time::Instant;
 
 use super::*;
-use crate::fabric::{Entry, Operation, Target, desired};
+use crate::fabric::{Entry, Target, desired};
 use crate::{link, namespace};
 
 /// How long the connections of an ended container wait for those of others: the kernel walks over its whole table each time, some ten
@@ -150,7 +150,7 @@ impl HostNetwork {
         if has_ports {
             state.held.insert(task, held);
         }
-        let mut result = self.equip(state, &prepared.inside, &record, subnets).await;
+        let mut result = self.equip(state, prepared.inside, &record, subnets).await;
         if has_ports && result.is_ok() {
             result = self.write_rules(state).await;
         }
@@ -162,22 +162,17 @@ impl HostNetwork {
     }
 
     /// Inside its addresses, on the host the routes to them.
-    pub(super) async fn equip(
-        &self,
-        state: &mut State,
-        inside: &link::Inside,
-        record: &Record,
-        subnets: &[Subnet],
-    ) -> Result<(), NetworkError> {
-        let mtu = pool::mtu(state);
-        link::give(inside, mtu, &record.attachment.addresses, subnets).await?;
-        if mtu != inside.mtu {
-            link::raise(&self.shared.handle, &self.link(record.index), mtu).await?;
-        }
-        let routes = self.routes(record);
-        let puts: Vec<Operation> = routes.iter().cloned().map(Operation::Put).collect();
-        kernel::carry_out(&self.shared.handle, &self.shared.places, &puts).await?;
-        state.fabric.entries.extend(routes);
+    async fn equip(&self, state: &mut State, inside: link::Inside, record: &Record, subnets: &[Subnet]) -> Result<(), NetworkError> {
+        let (mtu, addresses, subnets) = (pool::mtu(state), record.attachment.addresses.clone(), subnets.to_vec());
+        let equip = move |host: &RouteSocket, link: &str| {
+            link::give(&inside, mtu, &addresses, &subnets)?;
+            if mtu != inside.mtu {
+                link::raise(host, link, mtu)?;
+            }
+            link::route(host, link, &addresses)
+        };
+        self.at_link(record.index, equip).await?;
+        state.fabric.entries.extend(self.routes(record));
         Ok(())
     }
 
@@ -226,8 +221,7 @@ impl HostNetwork {
             };
             record.attachment.addresses.iter().skip(1).map_while(subnet).collect::<Vec<_>>()
         };
-        let inside = namespace::open(record.attachment.netns.clone()).await?;
-        let inside = self.plug(inside, record.index, pool::mtu(state)).await?;
-        self.equip(state, &inside, &record, &subnets).await
+        let inside = namespace::visit(record.attachment.netns.clone(), self.plugging(record.index, pool::mtu(state))).await?;
+        self.equip(state, inside, &record, &subnets).await
     }
 }

@@ -18,6 +18,10 @@ use crate::sysctl;
 const INTERVAL: Duration = Duration::from_secs(2);
 /// How long the fabric is not read when there is no news.
 const TRUST: Duration = Duration::from_secs(60);
+/// How long it is not read while containers come and go: each of them is news, and the last one is what counts.
+const RUSH: Duration = Duration::from_secs(10);
+/// So many more or fewer from one audit to the next are a rush.
+const RUSH_CONTAINERS: usize = 10;
 
 /// What says when the fabric has to be read.
 struct Lookout {
@@ -28,12 +32,16 @@ struct Lookout {
     underlay: Option<Ipv4Addr>,
     /// The number of the overlay's link then.
     overlay: Option<u32>,
+    /// How many containers were attached at the last audit.
+    attached: usize,
 }
 
 impl Lookout {
     /// Takes the news, before the fabric is read: what changes meanwhile is news the next time.
-    fn is_due(&self, state: &State, underlay: Option<Ipv4Addr>) -> bool {
-        let is_told = self.news.take(self.overlay);
+    fn is_due(&mut self, state: &State, underlay: Option<Ipv4Addr>) -> bool {
+        let is_rush = std::mem::replace(&mut self.attached, state.attached.len()).abs_diff(state.attached.len()) > RUSH_CONTAINERS;
+        let can_wait = is_rush && self.looked.is_some_and(|looked| looked.elapsed() < RUSH);
+        let is_told = !can_wait && self.news.take(self.overlay);
         let is_old = self.looked.is_none_or(|looked| looked.elapsed() >= TRUST);
         is_told || is_old || !state.settled || !state.known || underlay != self.underlay
     }
@@ -42,7 +50,7 @@ impl Lookout {
 impl HostNetwork {
     /// Audits until the network is closed or dropped.
     pub(super) fn start_audit(&self, news: News) {
-        let mut lookout = Lookout { news, looked: None, underlay: None, overlay: None };
+        let mut lookout = Lookout { news, looked: None, underlay: None, overlay: None, attached: 0 };
         let weak: Weak<Shared> = Arc::downgrade(&self.shared);
         tokio::spawn(async move {
             let mut ticks = tokio::time::interval(INTERVAL);
@@ -153,7 +161,7 @@ impl HostNetwork {
         for (task, link) in links {
             match seen.links.get(&link) {
                 Some(found) if found.up && !sysctl::settle_link(&link) => continue,
-                Some(_) => crate::link::raise(&self.shared.handle, &link, pool::mtu(state)).await?,
+                Some(_) => link::raise(&self.shared.links, &link, pool::mtu(state))?,
                 None => self.plug_again(state, task).await?,
             }
             repaired.push(format!("the link of task {}", task.short()));

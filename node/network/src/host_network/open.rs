@@ -30,6 +30,7 @@ impl HostNetwork {
             saved_local,
             host: File::open("/proc/thread-self/ns/net").map_err(NetworkError::file("opening the host's network namespace"))?,
             handle,
+            links: RouteSocket::open()?,
             rules: Arc::new(Mutex::new(Netfilter::open()?)),
             connections: Arc::new(Netfilter::open()?),
             underlay: StdMutex::new(last.underlay),

@@ -32,8 +32,7 @@ impl HostNetwork {
             }
         }
         state.last = index;
-        let made = self.make(index, mtu(state)).await;
-        match made {
+        match namespace::create(self.netns(index), self.plugging(index, mtu(state))).await {
             Ok(inside) => Ok(Prepared { index, inside }),
             Err(error) => {
                 self.destroy(state, index).await;
@@ -42,19 +41,37 @@ impl HostNetwork {
         }
     }
 
-    async fn make(&self, index: u32, mtu: u32) -> Result<link::Inside, NetworkError> {
-        self.plug(namespace::create(self.netns(index)).await?, index, mtu).await
+    /// What gives a namespace its link.
+    pub(super) fn plugging(&self, index: u32, mtu: u32) -> impl namespace::Work<link::Inside> + use<> {
+        let (shared, link) = (Arc::clone(&self.shared), self.link(index));
+        move || {
+            let inside = link::plug(&link, mtu, shared.host.as_raw_fd())?;
+            namespace::enter(&shared.host)?;
+            link::raise(&shared.links, &link, mtu).map(|()| inside)
+        }
     }
 
-    pub(super) async fn plug(&self, inside: rtnetlink::Handle, index: u32, mtu: u32) -> Result<link::Inside, NetworkError> {
-        let inside = link::plug(inside, &self.link(index), mtu, self.shared.host.as_raw_fd()).await?;
-        link::raise(&self.shared.handle, &self.link(index), mtu).await.map(|()| inside)
+    /// Works on the host's end of a link, on a thread that may wait.
+    pub(super) async fn at_link(
+        &self,
+        index: u32,
+        work: impl FnOnce(&RouteSocket, &str) -> Result<(), NetworkError> + Send + 'static,
+    ) -> Result<(), NetworkError> {
+        let (shared, link) = (Arc::clone(&self.shared), self.link(index));
+        tokio::task::spawn_blocking(move || work(&shared.links, &link)).await.map_err(NetworkError::kernel("changing a link"))?
     }
 
     /// Ends a namespace and its link, and gives the number back.
     pub(super) async fn destroy(&self, state: &mut State, index: u32) {
-        link::lower(&self.shared.handle, &self.link(index)).await;
-        namespace::remove(&self.netns(index));
+        let netns = self.netns(index);
+        let end = move |host: &RouteSocket, link: &str| {
+            link::lower(host, link);
+            namespace::remove(&netns);
+            Ok(())
+        };
+        if let Err(error) = self.at_link(index, end).await {
+            tracing::warn!(%error, "a network namespace stays until the daemon starts again");
+        }
         state.used.remove(&index);
     }
 

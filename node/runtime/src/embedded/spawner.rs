@@ -7,14 +7,18 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 
-use super::ShimCommand;
+use super::{ShimCommand, huge_pages};
 use crate::shim::message::{self, Reply, Request};
+
+/// With this request the program is put into huge pages. That takes a tenth of a second, and is of no use to a host with few containers.
+const BUSY: u64 = 20;
 
 /// Starts keepers on request.
 pub(super) struct Spawner {
@@ -22,6 +26,8 @@ pub(super) struct Spawner {
     program: Arc<OwnedFd>,
     args: Vec<std::ffi::OsString>,
     process: Mutex<Option<Process>>,
+    /// How many requests were put.
+    asked: AtomicU64,
 }
 
 struct Process {
@@ -48,7 +54,7 @@ fn sealed(program: &Path) -> io::Result<Arc<OwnedFd>> {
 impl Spawner {
     /// Copies the shim's program. No process is started before it is needed.
     pub(super) fn new(command: &ShimCommand) -> io::Result<Self> {
-        Ok(Self { program: sealed(&command.program)?, args: command.args.clone(), process: Mutex::new(None) })
+        Ok(Self { program: sealed(&command.program)?, args: command.args.clone(), process: Mutex::new(None), asked: AtomicU64::new(0) })
     }
 
     /// Puts a request and waits for the answer; none when the shim died over it.
@@ -71,6 +77,12 @@ impl Spawner {
         request: &Request,
         streams: &[OwnedFd],
     ) -> io::Result<impl Future<Output = io::Result<Option<Reply>>> + Send + use<>> {
+        if self.asked.fetch_add(1, Ordering::Relaxed) == BUSY {
+            let program = Arc::clone(&self.program);
+            tokio::task::spawn_blocking(move || {
+                huge_pages::collapse(&program).inspect_err(|error| tracing::debug!(%error, "no huge pages"))
+            });
+        }
         let (reader, writer) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
         self.send(request, &writer, streams)?;
         rustix::io::ioctl_fionbio(&reader, true)?;

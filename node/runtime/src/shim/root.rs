@@ -54,7 +54,11 @@ fn prepare(folder: &Folder, record: &Record) -> io::Result<Vec<PathBuf>> {
         // It is there from the second start on, or the container has put something else in its place.
         let _ = File::create_new(folder.upper().join(DOCKER_MARK.trim_start_matches('/')));
     }
-    Ok(record.layers.iter().rev().cloned().chain([folder.floor()]).collect())
+    let floor = folder.floor();
+    if !floor.is_dir() {
+        return lower_dirs(folder, &record.layers);
+    }
+    Ok(record.layers.iter().rev().cloned().chain([floor]).collect())
 }
 
 /// The layers with the topmost first; an image without any has an empty one.

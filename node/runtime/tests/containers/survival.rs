@@ -1,6 +1,7 @@
 //! What happens when a process between the agent and its containers dies, or the host.
 
 use std::mem::ManuallyDrop;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cluster_runtime::{EmbeddedRuntime, LogOptions, Runtime};
@@ -140,6 +141,60 @@ async fn a_dead_spawner_is_replaced() {
         host.runtime().remove(task).await.unwrap();
     }
     host.assert_clean();
+}
+
+/// The kill comes a little later each time, until a start was faster.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_keeper_killed_at_any_moment_of_a_start_leaves_nothing_that_nobody_knows() {
+    let host = Host::new().await;
+    let first = host.start("exec sleep 1000", |_| {}).await;
+    let (known, spawner) = (host.keeper(first), parent(host.keeper(first)));
+    let is_new = move |pid: &i32| *pid != known && children(spawner).contains(pid);
+    let mut delay = Duration::ZERO;
+    loop {
+        let task = host.prepare("echo once; exec sleep 1000", |_| {}).await;
+        let is_started = AtomicBool::new(false);
+        let killer = || {
+            let mut keepers = std::iter::repeat_with(|| children(spawner).into_iter().find(is_new));
+            let keeper = keepers.find(|keeper| keeper.is_some() || is_started.load(Ordering::Relaxed)).flatten();
+            #[expect(clippy::disallowed_methods, reason = "a thread of its own, for less than the timers of tokio can tell")]
+            std::thread::sleep(delay);
+            keeper.filter(|keeper| is_new(keeper) && !is_started.load(Ordering::Relaxed)).map(kill).is_some()
+        };
+        let (was_in_time, started) = std::thread::scope(|scope| {
+            let killer = scope.spawn(killer);
+            let start = timeout(PATIENCE, host.runtime().start(task, &[]));
+            let started = tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(start));
+            is_started.store(true, Ordering::Relaxed);
+            (killer.join().unwrap(), started.expect("a start ends"))
+        });
+        let phase = host.runtime().observe(task).await.unwrap().phase;
+        assert!(phase != ContainerPhase::Prepared, "after {delay:?}: {started:?}");
+        assert!(host.output(task).await.matches("once").count() <= 1, "after {delay:?}");
+        host.runtime().remove(task).await.unwrap();
+        if !was_in_time && delay > Duration::from_millis(10) {
+            break;
+        }
+        delay = delay * 9 / 8 + Duration::from_micros(100);
+    }
+    host.runtime().remove(first).await.unwrap();
+    host.assert_clean();
+}
+
+fn children(pid: i32) -> Vec<i32> {
+    let list = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
+    list.split_whitespace().map(|child| child.parse().unwrap()).collect()
+}
+
+/// As on a disk that is full when a host first runs a version that has one.
+#[tokio::test(flavor = "multi_thread")]
+async fn containers_run_where_no_floor_can_be_laid() {
+    let mut host = Host::new().await;
+    let floor = host.config.data_dir.join("floor");
+    std::fs::remove_dir_all(&floor).unwrap();
+    std::fs::write(floor, "").unwrap();
+    host.restart().await;
+    assert!(host.run("cat /etc/hosts", |_| {}).await.0.contains("localhost"));
 }
 
 fn parent(pid: i32) -> i32 {

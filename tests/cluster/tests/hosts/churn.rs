@@ -187,6 +187,34 @@ fn nothing_is_left_and_nothing_lost_when_services_and_networks_come_and_go_at_ra
     eprintln!("{churned:.0?} of churn: {:?}; {tasks} containers at its end, connections followed then: {followed:?}", churn.done);
 }
 
+/// More than the hosts have namespaces ready for, and the leader dies on each way.
+#[test]
+fn a_rush_of_containers_comes_and_goes_whole_though_the_leader_changes() {
+    const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
+    const REPLICAS: usize = 150;
+    let mut lab = Lab::cluster(&MANAGERS, &[]);
+    lab.import_echo(&MANAGERS);
+    let bare = MANAGERS.map(|host| settled(&lab, host));
+    let running = |lab: &Lab| MANAGERS.iter().map(|host| processes(lab, host, "/bin/echo")).sum::<usize>();
+    lab.must("m1", &["service", "create", "--name", "web", "--replicas", "0", "echo"]);
+    for (before, replicas) in [(0, REPLICAS), (REPLICAS, 0)] {
+        let leader = lab.leader(&MANAGERS);
+        lab.must(&leader, &["service", "scale", "--detach", &format!("web={replicas}")]);
+        lab.until("it has begun", || (running(&lab) != before).then_some(()));
+        lab.kill_daemon(&leader, "KILL");
+        lab.start(&leader);
+        lab.until_running(&lab.leader(&MANAGERS), "web", replicas);
+        lab.until(&format!("{replicas} containers run"), || (running(&lab) == replicas).then_some(()));
+    }
+    lab.must("m1", &["service", "rm", "web"]);
+    for (host, bare) in MANAGERS.iter().zip(&bare) {
+        lab.until(&format!("{host} is as it was: {bare}"), || {
+            let now = leftovers(&lab, host);
+            (now == *bare).then_some(()).or_else(|| note(host, &now))
+        });
+    }
+}
+
 /// Keeps what was seen last, for the words of a check that never passes.
 fn note(host: &str, seen: &str) -> Option<()> {
     if std::env::var_os("CLUSTER_LAB_NOTES").is_some() {

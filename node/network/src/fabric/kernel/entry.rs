@@ -130,7 +130,8 @@ impl Writer<'_> {
     }
 }
 
-fn neighbour(device: u32, family: AddressFamily, address: Ipv4Addr, mac: Mac) -> NeighbourMessage {
+/// What names a neighbour, or with the family of bridges a tunnel.
+pub(crate) fn neighbour(device: u32, family: AddressFamily, address: Ipv4Addr, mac: Mac) -> NeighbourMessage {
     let mut message = NeighbourMessage::default();
     message.header.family = family;
     message.header.ifindex = device;

@@ -1,0 +1,29 @@
+//! Puts a file in memory into huge pages. A fork maps the shim's code anew as it runs, and the kernel does that for a part of a huge page as
+//! fast as for one small page. Called by the spawner's owner.
+
+use std::io;
+use std::os::fd::{AsRawFd as _, OwnedFd};
+
+use libc::{MAP_ANONYMOUS, MAP_FAILED, MAP_FIXED, MAP_PRIVATE, PROT_NONE, PROT_READ};
+
+const HUGE_PAGE: usize = 2 << 20;
+/// `MADV_COLLAPSE`, of Linux 6.1.
+const COLLAPSE: libc::c_int = 25;
+
+/// What the file holds stays as it is, also when this fails.
+pub(super) fn collapse(file: &OwnedFd) -> io::Result<()> {
+    let length = usize::try_from(rustix::fs::fstat(file)?.st_size).map_err(io::Error::other)?;
+    // SAFETY: the file is mapped within room that the kernel has just given, nothing reads it there, and the room is given back.
+    #[expect(unsafe_code, reason = "mmap has no safe form")]
+    unsafe {
+        let room = libc::mmap(std::ptr::null_mut(), length + HUGE_PAGE, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+        if room == MAP_FAILED {
+            return Err(io::Error::last_os_error());
+        }
+        let at = room.map_addr(|address| address.next_multiple_of(HUGE_PAGE));
+        let is_mapped = libc::mmap(at, length, PROT_READ, MAP_PRIVATE | MAP_FIXED, file.as_raw_fd(), 0) == at;
+        let result = if is_mapped && libc::madvise(at, length, COLLAPSE) == 0 { Ok(()) } else { Err(io::Error::last_os_error()) };
+        libc::munmap(room, length + HUGE_PAGE);
+        result
+    }
+}
