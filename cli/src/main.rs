@@ -43,7 +43,7 @@ fn main() -> ExitCode {
         cluster_runtime::shim::shim_main();
     }
     if std::env::args_os().nth(1).is_some_and(|word| word == router::WORD) {
-        return router::main(cluster_runtime::shim::trim).map_or_else(|error| report(&error.into()), |()| ExitCode::SUCCESS);
+        return router::main(cluster_runtime::allocator::trim).map_or_else(|error| report(&error.into()), |()| ExitCode::SUCCESS);
     }
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,

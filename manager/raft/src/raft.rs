@@ -101,7 +101,7 @@ impl Raft {
         let tasks = vec![
             tokio::spawn(leadership::follow(raft.clone(), sender)),
             tokio::spawn(pulse::run(raft.clone(), config.timing)),
-            tokio::spawn(upkeep::run(raft.clone(), log.clone(), config.raft_id)),
+            tokio::spawn(upkeep::run(raft.clone(), log.clone(), snapshots.clone(), config.raft_id)),
             tokio::spawn(vigil::keep(vigil.clone(), raft.clone(), leadership.clone(), peers)),
         ];
         Ok(Self { inner: Arc::new(Inner { raft, log, publisher, first, snapshots, config, leadership, vigil, tasks }) })

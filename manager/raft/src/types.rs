@@ -65,7 +65,8 @@ impl Command {
     pub fn encode(entry: &Entry) -> Result<Self, rmp_serde::encode::Error> {
         let mut bytes = Vec::new();
         stored::write(&mut bytes, entry)?;
-        Ok(Self(bytes.into()))
+        // It is kept for long, so without the room that it has grown into.
+        Ok(Self(bytes.into_boxed_slice().into()))
     }
 
     /// The entry again.

@@ -98,7 +98,7 @@ async fn keep_room(images: ImageStore) {
             tracing::warn!(%error, "unused images could not be removed");
         }
         tokio::time::sleep(LOOK_AGAIN).await;
-        cluster_runtime::shim::trim();
+        cluster_runtime::allocator::trim();
     }
 }
 

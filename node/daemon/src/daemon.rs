@@ -11,7 +11,7 @@ use std::time::Duration;
 use cluster_api::guard::{GuardLayer, Standing};
 use cluster_api::status::code;
 use cluster_api::{ApiError, Identity, Kind};
-use cluster_runtime::open_files;
+use cluster_runtime::{allocator, open_files};
 use cluster_types::UnlockKey;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::net::UnixListener;
@@ -84,6 +84,7 @@ pub fn run(config: DaemonConfig) -> Result<(), DaemonError> {
     let key = bequest::take();
     // Another file may have its name at the end.
     let program = fs::read_link("/proc/self/exe").map_err(DaemonError::host("finding this program"))?;
+    allocator::limit_arenas();
     let runtime = tokio::runtime::Runtime::new().map_err(DaemonError::host("starting the async runtime"))?;
     let result = runtime.block_on(serve(config, key));
     runtime.shutdown_timeout(FAREWELL);

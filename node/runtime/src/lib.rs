@@ -3,6 +3,7 @@
 //! [`Runtime`] is what the agent sees; it knows nothing of services, managers or desired states. Two things implement it: the
 //! [`fake`] for simulations and benchmarks, and the embedded runtime (a keeper process for each container). Both pass the same conformance suite.
 
+pub mod allocator;
 pub mod archive;
 mod async_fd;
 pub mod bench;

@@ -45,7 +45,6 @@ use std::os::fd::AsFd;
 
 use nix::sys::signal::Signal;
 
-pub use self::slim::trim;
 pub(crate) use attach::call as call_keeper;
 pub(crate) use init::NOT_STARTED;
 pub(crate) use keeper::{UNKNOWN_CODE, UNKNOWN_END};

@@ -1,6 +1,8 @@
 //! What runs beside Raft: a snapshot when the log takes much room, and handing the lead on while this manager's disk is full.
 
 use std::io;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::{Instant as _, WatchReceiver};
@@ -10,13 +12,14 @@ use super::Raft;
 use super::error::MembershipError;
 use crate::log::store::LogStore;
 use crate::machine::Machine;
+use crate::machine::snapshots::Snapshots;
 use crate::platform::{Platform as _, Tokio};
 use crate::types::Types;
 
 /// Time between two looks.
 const PERIOD: Duration = Duration::from_secs(1);
-/// Bytes of entries after which a snapshot is made, however few they are.
-const LOG_BYTES: usize = 32 << 20;
+/// Bytes of entries after which a snapshot is made, however few they are: all are in memory. Within these bounds, twice the last snapshot.
+const LOG_BYTES: RangeInclusive<usize> = (4 << 20)..=(32 << 20);
 /// Looks between two tries of the same: the next manager's disk may be full as well, and a purge waits for followers.
 const PAUSE: u32 = 10;
 /// A manager that was heard so long ago is not asked to lead while others answer.
@@ -65,27 +68,42 @@ impl Raft {
 }
 
 /// Looks once a second until Raft stops.
-pub(super) async fn run(raft: openraft::Raft<Types, Machine>, log: LogStore, id: u64) {
+pub(super) async fn run(raft: openraft::Raft<Types, Machine>, log: LogStore, snapshots: Arc<Snapshots>, id: u64) {
     let full = log.full();
-    let mut wait = 0_u32;
+    let (mut snapshot, mut handing) = (Pause::default(), Pause::default());
     loop {
         tokio::time::sleep(PERIOD).await;
-        wait = wait.saturating_sub(1);
-        if wait > 0 {
-            continue;
-        }
-        let large = log.bytes() > LOG_BYTES;
+        let large = snapshot.allows(log.bytes() > most_bytes(snapshots.current().map_or(0, |(_, file)| file.length())));
         let successor = if *full.borrow() { successor(&raft, id) } else { None };
+        let is_turn = handing.allows(successor.is_some());
+        let successor = successor.filter(|_| is_turn);
         if let Some(successor) = successor {
             tracing::warn!(successor, "the disk is full: another manager is asked to lead");
-        }
-        if large || successor.is_some() {
-            wait = PAUSE;
         }
         if act(&raft, large, successor).await.is_err() {
             return;
         }
     }
+}
+
+/// Looks that are left until one thing is tried again.
+#[derive(Default)]
+struct Pause(u32);
+
+impl Pause {
+    /// One look. Whether what is wanted is tried now.
+    fn allows(&mut self, is_wanted: bool) -> bool {
+        self.0 = self.0.saturating_sub(1);
+        let is_tried = is_wanted && self.0 == 0;
+        if is_tried {
+            self.0 = PAUSE;
+        }
+        is_tried
+    }
+}
+
+fn most_bytes(snapshot: u64) -> usize {
+    usize::try_from(snapshot.saturating_mul(2)).unwrap_or(usize::MAX).clamp(*LOG_BYTES.start(), *LOG_BYTES.end())
 }
 
 async fn act(raft: &openraft::Raft<Types, Machine>, large: bool, successor: Option<u64>) -> Result<(), openraft::errors::Fatal<Types>> {

@@ -10,16 +10,6 @@ const STACK_MARGIN: usize = 16 * 1024;
 /// Size of a page: the kernel rounds to it, and a wrong guess here gives back less.
 const PAGE: usize = 4096;
 
-/// Gives the kernel what the allocator has free. It would keep most of that for ever.
-pub fn trim() {
-    // SAFETY: it only releases memory that the allocator has free.
-    #[cfg(target_env = "gnu")]
-    #[expect(unsafe_code, reason = "malloc_trim has no safe form")]
-    unsafe {
-        libc::malloc_trim(0)
-    };
-}
-
 /// Gives back the heap and the unused stack, for a process that never touches the heap again: all of it goes, also what is still owned, and
 /// with it the container's secrets. Failures leave things as they are.
 pub(super) fn slim_without_heap(goes_on: impl FnOnce() -> Infallible) -> ! {

@@ -59,6 +59,18 @@ fn a_manager_with_a_full_disk_refuses_writes_and_goes_on_when_there_is_room() {
     lab.must("m1", &["service", "scale", "web=2"]);
 }
 
+/// Writes until `m1`, whose disk is full, does not lead. The result is who does.
+fn another_leads(lab: &Lab) -> String {
+    let mut round = 0;
+    let leader = lab.until("another manager leads", || {
+        round += 1;
+        big_write(lab, "m2", round);
+        Some(lab.leader(&["m2", "m3"])).filter(|leader| leader != "m1")
+    });
+    lab.until(&format!("{leader} takes writes"), || (big_write(lab, "m2", round).code == 0).then_some(()));
+    leader
+}
+
 #[test]
 fn a_leader_with_a_full_disk_gives_way_to_another_manager() {
     let managers = ["m1", "m2", "m3"];
@@ -70,13 +82,7 @@ fn a_leader_with_a_full_disk_gives_way_to_another_manager() {
     lab.form(&managers, &[]);
     lab.must("m1", &["service", "create", "--name", "idle", "--replicas", "0", "web"]);
     fill(&lab, "m1");
-    let mut round = 0;
-    let leader = lab.until("another manager leads", || {
-        round += 1;
-        big_write(&lab, "m2", round);
-        Some(lab.leader(&["m2", "m3"])).filter(|leader| leader != "m1")
-    });
-    lab.until(&format!("{leader} takes writes"), || (big_write(&lab, "m2", round).code == 0).then_some(()));
+    let leader = another_leads(&lab);
     lab.shell("m1", "rm /var/lib/cluster/ballast");
     lab.must("m2", &["service", "create", "--detach", "--name", "after", "--replicas", "0", "web"]);
     lab.kill_daemon(&leader, "KILL");
@@ -86,7 +92,8 @@ fn a_leader_with_a_full_disk_gives_way_to_another_manager() {
     lab.start(&leader);
     fill(&lab, "m1");
     lab.shell("m1", "truncate -s -512K /var/lib/cluster/ballast");
-    let leader = lab.leader(&["m2", "m3"]);
+    // It may have been elected again.
+    let leader = another_leads(&lab);
     let segments = 3 * (8 << 20);
     (0..segments / 400_000).for_each(|round| drop(big_write(&lab, &leader, round)));
     lab.must(&leader, &["node", "demote", "m1"]);
