@@ -46,7 +46,8 @@ struct Way {
 impl Scale {
     /// Measures.
     pub(crate) async fn run(self, target: &Target) -> Result<(), Failure> {
-        let client = Client::open(target, print::words).await?;
+        // On a machine that is this busy, managers may be late to confirm a read. An old answer can only make the figures worse.
+        let client = Client::open(target, print::words).await?.showing();
         let (mut up, mut down) = (Way::default(), Way::default());
         for _ in 0..self.rounds {
             let name = format!("bench-{}", request_id());

@@ -119,13 +119,14 @@ impl Beats {
     ) -> Result<(StreamAppendResult<Types>, Option<Self>), Status> {
         let ended = || Status::unavailable("the row of heartbeats has ended");
         let mut row = match row {
-            Some(row) => row,
+            Some(row) => row.requests.try_send(beat).map(|()| row).map_err(|_| ended())?,
             None => {
-                let (requests, stream) = mpsc::channel(1);
-                Self { requests, answers: open(label, client, ReceiverStream::new(stream)).await?.answers }
+                // The first goes with the call: openraft waits for one period, and that may be too short for two round trips.
+                let (requests, later) = mpsc::channel(1);
+                let all = futures::stream::iter([beat]).chain(ReceiverStream::new(later));
+                Self { requests, answers: open(label, client, all).await?.answers }
             }
         };
-        row.requests.try_send(beat).map_err(|_| ended())?;
         let answer: StreamAppendResult<Types> = read(&row.answers.message().await?.ok_or_else(ended)?)?;
         let row = answer.is_ok().then_some(row);
         Ok((answer, row))

@@ -15,8 +15,7 @@ impl HostNetwork {
     pub async fn open(config: NetworkConfig) -> Result<Self, NetworkError> {
         let ledger = Ledger::open(config.dir.join("attachments"))?;
         std::fs::create_dir_all(config.dir.join("netns")).map_err(NetworkError::file("making the directory of namespaces"))?;
-        let (connection, handle, _) = rtnetlink::new_connection().map_err(NetworkError::kernel("opening netlink"))?;
-        tokio::spawn(connection);
+        let handle = connect()?;
         let news = News::open()?;
         let saved = SavedView::in_dir(&config.dir);
         let last = saved.load();
@@ -92,4 +91,12 @@ impl HostNetwork {
         }
         Ok(())
     }
+}
+
+/// A thread of its own serves the socket, until the handle is dropped. Even to read links waits for a lock that the kernel holds for a third of a
+/// second while hundreds of namespaces end, and a worker of the runtime that waits keeps the daemon from its heartbeats.
+fn connect() -> Result<rtnetlink::Handle, NetworkError> {
+    let (connection, handle, _) = rtnetlink::new_connection().map_err(NetworkError::kernel("opening netlink"))?;
+    let served = std::thread::Builder::new().name("netlink".to_owned()).spawn(|| futures::executor::block_on(connection));
+    served.map(|_| handle).map_err(NetworkError::kernel("starting a thread for netlink"))
 }

@@ -26,6 +26,9 @@ use crate::record::{self, Exit, Folder, Record, Started};
 /// Bytes taken from a container's stream at once.
 const CHUNK: usize = 8 * 1024;
 
+/// How much less of a processor a keeper asks for when it clears up: a tenth.
+const YIELDING: i32 = 10;
+
 /// Exit code when it is not known.
 pub(crate) const UNKNOWN_CODE: i32 = 255;
 
@@ -223,6 +226,8 @@ impl<'a> Keeper<'a> {
 
     /// The container is gone: the rest of its output, its control group, and the record of its end, in that order.
     fn end(mut self, code: i32, error: Option<String>) {
+        // Hundreds may end at once, and the daemon beside them must still be heard by its peers.
+        let _ = rustix::process::nice(YIELDING);
         while self.has_output() {
             self.drain();
         }
