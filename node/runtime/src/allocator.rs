@@ -10,7 +10,7 @@ pub fn trim() {
     };
 }
 
-/// One arena for each processor, for eight. Each thread that waits for the kernel would else fill another, and [`trim`] leaves their ends.
+/// One arena for each processor, where the library allows eight. Each thread that waits for the kernel would else fill another, and [`trim`] leaves their ends.
 /// To be called before there are threads.
 pub fn limit_arenas() {
     // SAFETY: it only sets a number of the allocator.

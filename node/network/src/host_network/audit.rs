@@ -157,11 +157,12 @@ impl HostNetwork {
             kernel::add_resolver(&self.shared.handle).await?;
         }
         let mut changed = false;
-        let links: Vec<(TaskId, String)> = state.attached.iter().map(|(task, record)| (*task, self.link(record.index))).collect();
-        for (task, link) in links {
+        let indexes: Vec<(TaskId, u32)> = state.attached.iter().map(|(task, record)| (*task, record.index)).collect();
+        for (task, index) in indexes {
+            let (link, mtu) = (self.link(index), pool::mtu(state));
             match seen.links.get(&link) {
                 Some(found) if found.up && !sysctl::settle_link(&link) => continue,
-                Some(_) => link::raise(&self.shared.links, &link, pool::mtu(state))?,
+                Some(_) => self.at_link(index, move |host, link| link::raise(host, link, mtu)).await?,
                 None => self.plug_again(state, task).await?,
             }
             repaired.push(format!("the link of task {}", task.short()));
