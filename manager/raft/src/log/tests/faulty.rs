@@ -13,6 +13,8 @@ type Bytes = Arc<Mutex<Vec<u8>>>;
 #[derive(Debug, Clone, Default)]
 pub(super) struct FaultyDisk {
     inner: Arc<Mutex<Inner>>,
+    /// Held while a moment is noted: the writer and the maker of the reserve must not note theirs out of order.
+    noting: Arc<Mutex<()>>,
 }
 
 #[derive(Debug)]
@@ -64,6 +66,7 @@ impl FaultyDisk {
     }
 
     fn changed(&self) {
+        let _turn = self.noting.lock().expect("no panic");
         if self.inner().moments.is_some() {
             let now = self.copy();
             self.inner().moments.iter_mut().for_each(|moments| moments.push(now.clone()));
