@@ -1,5 +1,4 @@
-//! Keeps openraft's clock still while it has nothing to decide. It looks twenty times a second whether a heartbeat or an election is due, which
-//! was a third of what an idle manager did.
+//! Keeps openraft's clock still while it has nothing to decide. It looks twenty times a second whether a heartbeat or an election is due.
 //!
 //! A leader's heartbeats are sent from here. A follower's clock runs again when its leader's lease has ended, which is before any election is due.
 
