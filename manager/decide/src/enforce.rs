@@ -19,11 +19,13 @@ use crate::schedule::{Elsewhere, Kept};
 
 /// Looks at each node that changed or whose time has come.
 pub(crate) fn step(draft: &mut Draft<'_>) {
+    // One for all lost nodes: they share the room that is left, and to find it walks over all nodes and a service's tasks.
+    let mut elsewhere = None;
     for id in nodes_due(draft) {
         let tasks = follow_volumes(draft, draft.tasks_on(id));
         match draft.node(id).cloned() {
             None => clear(draft, id, &tasks, "was removed"),
-            Some(node) if node.status.state == NodeState::Down => lose(draft, &node, &tasks),
+            Some(node) if node.status.state == NodeState::Down => lose(draft, &node, &tasks, &mut elsewhere),
             Some(node) => match node.spec.availability {
                 Availability::Drain => leave(draft, id, &tasks),
                 Availability::Active => evict_misfits(draft, &node, &tasks),
@@ -80,9 +82,8 @@ pub(crate) fn given_up_at(policy: NodeLoss, since: Timestamp) -> Option<Timestam
 }
 
 /// Gives up what is on a node that is down, each task when its service's current spec says so, and when a replacement has somewhere to be.
-fn lose(draft: &mut Draft<'_>, node: &Node, tasks: &[Arc<Task>]) {
+fn lose(draft: &mut Draft<'_>, node: &Node, tasks: &[Arc<Task>], elsewhere: &mut Option<Elsewhere>) {
     let mut lost = Vec::new();
-    let mut elsewhere = None;
     for task in tasks {
         let policy = draft.service(task.service).map(|service| service.spec.task.on_node_lost).unwrap_or_default();
         match given_up_at(policy, node.status.since) {

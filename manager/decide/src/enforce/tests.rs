@@ -113,6 +113,17 @@ fn what_fits_nowhere_else_stays_until_it_does() {
 }
 
 #[test]
+fn nodes_that_are_lost_together_share_the_room_that_is_left() {
+    let mut bed = bed(NodeLoss::default());
+    bed.update(service_id(1), |spec| spec.task.placement.max_per_node = 1);
+    bed.settle();
+    bed.set_node(1, NodeState::Down);
+    bed.set_node(2, NodeState::Down);
+    bed.settle();
+    assert_eq!(nodes(&bed), [2, 3], "the second stays where it may come back");
+}
+
+#[test]
 fn a_superseded_task_that_comes_back_gets_no_traffic_and_stops() {
     let mut bed = bed(NodeLoss::default());
     let old = bed.wanted(service_id(1)).into_iter().find(|task| task.node == Some(node_id(2))).unwrap();
