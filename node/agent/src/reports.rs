@@ -21,7 +21,7 @@ const BATCH_TEXT: usize = 512 * 1024;
 const GATHER: Duration = Duration::from_millis(5);
 /// That a task runs waits so much longer for each other one that is on its way, up to `LONGEST`: each message costs the managers a pass over the
 /// service, and every host a view of it.
-const GATHER_EACH: Duration = Duration::from_millis(3);
+const GATHER_EACH: Duration = Duration::from_millis(20);
 /// A state that a task is only passing through waits this long: mostly the next one has replaced it by then, and the managers' log is spared.
 const PASSING: Duration = Duration::from_millis(250);
 /// No news waits longer, however many tasks are on their way.

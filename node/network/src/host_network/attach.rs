@@ -12,6 +12,8 @@ use crate::{link, namespace};
 /// How long the connections of an ended container wait for those of others: the kernel walks over its whole table each time, some ten
 /// milliseconds of a processor however empty it is.
 const GATHER: Duration = Duration::from_millis(200);
+/// So often it is waited again while more and more end.
+const GATHERINGS: usize = 5;
 /// How long an address may still be another task's, and a network unknown.
 const PATIENCE: Duration = Duration::from_secs(5);
 
@@ -103,12 +105,22 @@ impl HostNetwork {
             if network.leaving().is_empty() {
                 return;
             }
-            let _ = tokio::time::timeout(GATHER, network.shared.wanted_back.notified()).await;
+            network.gather_leaving().await;
             let gone: BTreeSet<Ipv4Addr> = network.leaving().keys().copied().collect();
             network.forget_connections(gone.clone(), Which::Ongoing).await;
             network.leaving().retain(|address, _| !gone.contains(address));
             network.shared.moved.notify_waiters();
         });
+    }
+
+    /// Waits for others that end, unless a task waits for an address.
+    async fn gather_leaving(&self) {
+        for _ in 0..GATHERINGS {
+            let before = self.leaving().len();
+            if tokio::time::timeout(GATHER, self.shared.wanted_back.notified()).await.is_ok() || self.leaving().len() == before {
+                return;
+            }
+        }
     }
 
     fn leaving(&self) -> std::sync::MutexGuard<'_, BTreeMap<Ipv4Addr, TaskId>> {

@@ -15,6 +15,8 @@ impl HostNetwork {
     pub async fn open(config: NetworkConfig) -> Result<Self, NetworkError> {
         let ledger = Ledger::open(config.dir.join("attachments"))?;
         std::fs::create_dir_all(config.dir.join("netns")).map_err(NetworkError::file("making the directory of namespaces"))?;
+        // A full disk must not keep the daemon from the containers that run.
+        let _ = File::create_new(config.dir.join(pool::BLANK));
         let handle = connect()?;
         let news = News::open()?;
         let saved = SavedView::in_dir(&config.dir);

@@ -14,6 +14,9 @@ const AFTERWARDS: Duration = Duration::from_millis(100);
 /// The largest packet of containers where the host's is not known yet.
 const USUAL_MTU: u32 = 1500 - OVERHEAD;
 
+/// An empty file. The places where namespaces are mounted are further names of it.
+pub(super) const BLANK: &str = "blank";
+
 /// A namespace that waits.
 pub(super) struct Prepared {
     pub(super) index: u32,
@@ -32,6 +35,8 @@ impl HostNetwork {
             }
         }
         state.last = index;
+        // A new file costs ext4 a search past all that were deleted of late. Where this fails, one is made all the same.
+        let _ = std::fs::hard_link(self.shared.config.dir.join(BLANK), self.netns(index));
         match namespace::create(self.netns(index), self.plugging(index, mtu(state))).await {
             Ok(inside) => Ok(Prepared { index, inside }),
             Err(error) => {

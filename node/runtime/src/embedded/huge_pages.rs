@@ -27,3 +27,23 @@ pub(super) fn collapse(file: &OwnedFd) -> io::Result<()> {
         result
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs::File;
+    use std::os::unix::fs::FileExt as _;
+
+    use rustix::fs::{MemfdFlags, memfd_create};
+
+    use super::*;
+
+    /// Whether the kernel has huge pages to give is not ours to say.
+    #[test]
+    fn a_file_holds_the_same_afterwards() {
+        let content: Vec<u8> = (0..251).cycle().take(2 * HUGE_PAGE + 5).collect();
+        let file = File::from(memfd_create("program", MemfdFlags::CLOEXEC).unwrap());
+        file.write_all_at(&content, 0).unwrap();
+        drop(collapse(&file.try_clone().unwrap().into()));
+        assert!(std::fs::read(format!("/proc/self/fd/{}", file.as_raw_fd())).unwrap() == content);
+    }
+}

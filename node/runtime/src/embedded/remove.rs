@@ -21,7 +21,8 @@ pub(super) async fn remove(shared: &Arc<Shared>, task: TaskId) -> Result<(), Run
     end(shared, &container).await?;
     remove_group(&shared.layout, &container.record.cgroup).await.map_err(failed("remove the control group"))?;
     discard(shared, task).await?;
-    forget(shared, task);
+    let waiting = Arc::clone(shared);
+    tokio::task::spawn_blocking(move || forget(&waiting, task)).await.map_err(failed("forget the container"))?;
     shared.tell(task);
     Ok(())
 }

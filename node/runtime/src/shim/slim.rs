@@ -10,14 +10,19 @@ const STACK_MARGIN: usize = 16 * 1024;
 /// Size of a page: the kernel rounds to it, and a wrong guess here gives back less.
 const PAGE: usize = 4096;
 
+/// Lies with the program's constants, which the loader does not change: they are as in its file.
+static CONSTANT: [u8; 1] = [1];
+
 /// Gives back the heap and the unused stack, for a process that never touches the heap again: all of it goes, also what is still owned, and
-/// with it the container's secrets. Failures leave things as they are.
+/// with it the container's secrets. Its code is mapped anew as it runs: with all that the start has touched, the kernel would take the init for
+/// the container's largest process when memory runs out. Failures leave things as they are.
 pub(super) fn slim_without_heap(goes_on: impl FnOnce() -> Infallible) -> ! {
     let mark = 0_u8;
     let maps = fs::read_to_string("/proc/self/maps").unwrap_or_default();
     let parts = ["[stack]", "[heap]"].map(|name| disposable(&maps, name, &raw const mark as usize));
+    let program = [(discard as *const ()).addr(), CONSTANT.as_ptr().addr()].map(|address| around(&maps, address));
     drop(maps);
-    parts.into_iter().flatten().for_each(discard);
+    parts.into_iter().chain(program).flatten().for_each(discard);
     match goes_on() {}
 }
 
@@ -28,6 +33,12 @@ fn disposable(maps: &str, name: &str, frame: usize) -> Option<Range<usize>> {
     (end > whole.start).then_some(whole.start..end)
 }
 
+/// The mapping of an address, if nothing can write there.
+fn around(maps: &str, address: usize) -> Option<Range<usize>> {
+    let read_only = maps.lines().filter_map(|line| line.split_once(" r-"));
+    read_only.filter_map(|(addresses, _)| range(addresses)).find(|mapping| mapping.contains(&address))
+}
+
 fn range(text: &str) -> Option<Range<usize>> {
     let (start, end) = text.split_once('-')?;
     Some(usize::from_str_radix(start, 16).ok()?..usize::from_str_radix(end, 16).ok()?)
@@ -35,7 +46,7 @@ fn range(text: &str) -> Option<Range<usize>> {
 
 fn discard(range: Range<usize>) {
     // SAFETY: nothing uses the stack below the current frame and its margin; the heap is discarded only by a process that does not use it
-    // until its end.
+    // until its end; code and constants come back from the program's file.
     #[expect(unsafe_code, reason = "madvise has no safe form")]
     unsafe {
         libc::madvise(range.start as *mut libc::c_void, range.end - range.start, libc::MADV_DONTNEED)
@@ -53,5 +64,6 @@ mod tests {
         assert_eq!(disposable(maps, "[stack]", 0x7ffd_0010_0000), Some(0x7ffd_0000_0000..0x7ffd_000f_c000));
         assert_eq!(disposable(maps, "[stack]", 0x7ffd_0000_1000), None);
         assert_eq!(disposable("nonsense [heap]", "[heap]", 0), None);
+        assert_eq!([0x2000, 0x5000].map(|address| around(maps, address)), [Some(0x1000..0x3000), None]);
     }
 }

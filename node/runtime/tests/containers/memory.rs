@@ -1,13 +1,19 @@
 //! What a running container costs in memory beside its own program.
 
+use std::time::Duration;
+
 use cluster_runtime::Runtime as _;
 
 use super::fixture::Host;
 
 /// Proportional set size of a process, in KiB: shared pages count by their share.
 fn pss(pid: i32) -> u64 {
-    let text = std::fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).unwrap();
-    let value = text.lines().find_map(|line| line.strip_prefix("Pss:")).unwrap();
+    figure(&format!("/proc/{pid}/smaps_rollup"), "Pss:")
+}
+
+fn figure(file: &str, name: &str) -> u64 {
+    let text = std::fs::read_to_string(file).unwrap();
+    let value = text.lines().find_map(|line| line.strip_prefix(name)).unwrap();
     value.trim().trim_end_matches(" kB").parse().unwrap()
 }
 
@@ -35,5 +41,26 @@ async fn helpers_share_their_memory() {
     for task in tasks {
         host.runtime().remove(task).await.unwrap();
     }
+    host.assert_clean();
+}
+
+/// KiB of the sealed program that a process has mapped.
+fn mapped(pid: i32) -> u64 {
+    figure(&format!("/proc/{pid}/status"), "RssShmem:")
+}
+
+/// When a container runs out of memory the kernel kills its largest process, and counts what is mapped.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_init_lets_go_of_the_program_that_made_its_container() {
+    let host = Host::new().await;
+    let task = host.start("exec sleep 1000", |_| {}).await;
+    let init = i32::try_from(host.runtime().observe(task).await.unwrap().container.pid.unwrap()).unwrap();
+    let is_slim = async {
+        while mapped(init) * 2 > mapped(host.keeper(task)) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), is_slim).await.expect("the init has less than half of what its keeper has");
+    host.runtime().remove(task).await.unwrap();
     host.assert_clean();
 }
