@@ -32,9 +32,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("callers.rs"), callers(&compiler.descriptor_pool())?)?;
     std::fs::write(out.join("places.rs"), places(&compiler.descriptor_pool())?)?;
-    // What the relay passes on is not copied at each step.
-    let relayed = [".cluster.v1.ToNode", ".cluster.v1.FromNode"];
-    let config = relayed.into_iter().fold(tonic_prost_build::configure(), tonic_prost_build::Builder::bytes);
+    // What the relay passes on is not copied at each step, nor a network view for each node.
+    let shared = [".cluster.v1.ToNode", ".cluster.v1.FromNode", ".cluster.v1.NetworkPiece"];
+    let config = shared.into_iter().fold(tonic_prost_build::configure(), tonic_prost_build::Builder::bytes);
     let config = config.skip_debug(SECRET.map(|message| format!(".cluster.v1.{message}")));
     config.emit_rerun_if_changed(false).compile_fds(compiler.file_descriptor_set())?;
     Ok(())

@@ -17,7 +17,7 @@ use crate::template::{self, Facts};
 pub fn wanted(view: &View, node: NodeId, told: &Assignments) -> Items<NodeValue> {
     let needy = told.values().filter(|task| !task.spec.container.values.is_empty() && task.desired <= DesiredState::Running);
     let own = needy.filter_map(|told| view.task(told.task));
-    let others = view.tasks().filter(|_| bug!(SecretEverywhere));
+    let others = view.tasks().take_while(|_| bug!(SecretEverywhere));
     let tasks = own.chain(others).filter(|task| is_to_start(task) || bug!(SecretStays));
     let all = tasks.flat_map(|task| of_task(view, node, task));
     all.map(|value| (value.key, Arc::new(value))).collect()

@@ -7,7 +7,6 @@ mod session;
 
 use std::sync::Arc;
 
-use cluster_api::envelope::Envelope;
 use cluster_api::pb::dispatcher_server::Dispatcher;
 use cluster_api::{Caller, Peer, pb};
 use cluster_decide::admission::{Arrival, Verdict};
@@ -52,13 +51,12 @@ impl Dispatcher for DispatcherService {
         let term = self.core.term().ok_or_else(|| self.core.not_leading())?;
         let mut inbox = request.into_inner();
         let hello = hello(&mut inbox).await?;
-        let arrival = Arrival { nonce: hello.nonce, boot: hello.boot_id };
+        let arrival = Arrival { nonce: hello.nonce.clone(), boot: hello.boot_id.clone() };
         let silence = liveness::heartbeat_period(self.core.raft.view().node_count()) * 2;
         let handle = self.core.sessions.open(node, arrival, silence, self.core.clock.now()).map_err(|verdict| refused(node, verdict))?;
         tracing::info!(%node, address = peer.address, "session opened");
         let (outbox, messages) = mpsc::channel(OUTBOX);
-        let envelope = Envelope::of(&hello.value_key);
-        let session = Session::new(Arc::clone(&self.core), term, handle, outbox, peer, envelope);
+        let session = Session::new(Arc::clone(&self.core), term, handle, outbox, peer, &hello);
         tokio::spawn(session.run(hello.description, inbox));
         Ok(Response::new(ReceiverStream::new(messages).boxed()))
     }

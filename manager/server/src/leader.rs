@@ -145,7 +145,7 @@ async fn route(core: &Core) {
         match message {
             Feed::Applied(applied) => {
                 core.looks.note(&applied);
-                routes::follow(core, applied.index, &applied.events);
+                routes::follow(core, &applied.events);
             }
             Feed::Resync => {
                 begin(core, &core.raft.view());
@@ -158,7 +158,7 @@ async fn route(core: &Core) {
 fn begin(core: &Core, view: &View) {
     *core.ahead() = Ahead::of(view);
     core.looks.begin(view.index());
-    core.sessions.wake_all(view.index());
+    core.sessions.wake_all();
 }
 
 async fn over(core: &Core, number: u64) {

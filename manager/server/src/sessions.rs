@@ -93,15 +93,15 @@ impl Sessions {
         self.lock().nodes.iter().filter_map(|(node, sessions)| Some((*node, heard(sessions)?))).collect()
     }
 
-    /// Has the sessions of these nodes look at a state that has the entry `index`.
-    pub(crate) fn wake(&self, nodes: impl IntoIterator<Item = NodeId>, index: Version) {
+    /// Has the sessions of these nodes look at the state.
+    pub(crate) fn wake(&self, nodes: impl IntoIterator<Item = NodeId>) {
         let table = self.lock();
-        nodes.into_iter().filter_map(|node| table.nodes.get(&node)?.open.as_ref()).for_each(|handle| handle.look(index));
+        nodes.into_iter().filter_map(|node| table.nodes.get(&node)?.open.as_ref()).for_each(|handle| handle.look());
     }
 
     /// The same with all sessions.
-    pub(crate) fn wake_all(&self, index: Version) {
-        self.lock().open().for_each(|handle| handle.look(index));
+    pub(crate) fn wake_all(&self) {
+        self.lock().open().for_each(|handle| handle.look());
     }
 
     /// The state whose network view each node with an open session has applied, and whom they still wait for. The session of `holder` is woken when
@@ -124,7 +124,7 @@ impl Sessions {
     /// The node of some session waits for others than before.
     pub(crate) fn answered(&self) {
         let table = self.lock();
-        table.holding.keys().filter_map(|node| table.nodes.get(node)?.open.as_ref()).for_each(|handle| handle.look(Version(0)));
+        table.holding.keys().filter_map(|node| table.nodes.get(node)?.open.as_ref()).for_each(|handle| handle.look());
     }
 
     /// A session holds nothing back.
@@ -177,7 +177,7 @@ impl Table {
         }
         let applied = self.open().map(|handle| handle.applied()).min().unwrap_or_default();
         let ready = self.holding.iter().filter(|(_, seen)| **seen < applied).map(|(node, _)| node);
-        ready.filter_map(|node| self.nodes.get(node)?.open.as_ref()).for_each(|handle| handle.look(Version(0)));
+        ready.filter_map(|node| self.nodes.get(node)?.open.as_ref()).for_each(|handle| handle.look());
     }
 }
 

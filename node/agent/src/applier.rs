@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::{Delivery, Version, ViewItem, ViewItems};
+use cluster_types::{Misfit, Version, ViewDelivery, ViewItems};
 use tokio::sync::watch;
 
 use crate::data_path::DataPath;
@@ -51,11 +51,13 @@ pub(crate) fn applier(data_path: Arc<dyn DataPath>) -> (Views, Applier) {
 
 impl Views {
     /// Takes in what came with a session: what leads to the view of this version.
-    pub(crate) fn take(&self, session: u64, version: Version, delivery: &Delivery<ViewItem>) {
-        self.known.send_modify(|known| {
-            delivery.apply(Arc::make_mut(&mut known.items));
-            known.stamp = Applied { session, version };
+    pub(crate) fn take(&self, session: u64, version: Version, delivery: ViewDelivery) -> Result<(), Misfit> {
+        let mut result = Ok(());
+        self.known.send_if_modified(|known| {
+            result = delivery.apply(Arc::make_mut(&mut known.items)).map(|()| known.stamp = Applied { session, version });
+            result.is_ok()
         });
+        result
     }
 
     /// The node is of no cluster any more: it knows nothing.

@@ -135,7 +135,7 @@ async fn start_one(number: usize, node: FleetNode, managers: Vec<String>) -> Res
         registry: None,
         format: cluster_types::Format::NEWEST,
     };
-    // Views cost the managers what they cost them for real nodes, and are acknowledged at once: there is no data path.
+    // Views cost the managers what they cost them for real nodes, and are acknowledged unread: there is no data path.
     let config = AgentConfig { describe: Arc::new(describe), ..AgentConfig::new(node.node, node.dial, managers) };
     Ok((Agent::start(config, Arc::clone(&runtime) as Arc<dyn cluster_runtime::Runtime>).await?, runtime))
 }

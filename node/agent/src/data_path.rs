@@ -20,6 +20,11 @@ pub trait DataPath: Send + Sync + 'static {
     /// Why the host does not do yet what the view says.
     async fn apply(&self, items: &Arc<ViewItems>, version: Version) -> Result<(), String>;
 
+    /// Whether it has any use for what is in a view.
+    fn reads_views(&self) -> bool {
+        true
+    }
+
     /// How it is, now and from now on. One whose sender is gone has nothing to tell, and the managers hear nothing of it.
     fn report(&self) -> watch::Receiver<NodeNetwork>;
 
@@ -51,6 +56,10 @@ pub struct NoDataPath;
 impl DataPath for NoDataPath {
     async fn apply(&self, _: &Arc<ViewItems>, _: Version) -> Result<(), String> {
         Ok(())
+    }
+
+    fn reads_views(&self) -> bool {
+        false
     }
 
     fn report(&self) -> watch::Receiver<NodeNetwork> {

@@ -1,16 +1,17 @@
 //! Cuts deliveries into messages that stay below the size limit (failures F4). Who hears them gathers them with [`Delivery::gather`].
 
+mod network;
+
 use cluster_types::limits::MESSAGE_BYTES;
 use cluster_types::route::RouteTraffic;
-use cluster_types::{Delivery, ImageAhead, NodeValue, TaskAssignment, Version, ViewItem};
+use cluster_types::{Delivery, ImageAhead, NodeValue, TaskAssignment};
 use prost::Message;
 
 use crate::pb;
+pub use network::Wording;
 
 /// Leaves room for the stamp and the frame, and for one spec of the largest size beside others.
 const PIECE_BYTES: usize = MESSAGE_BYTES * 3 / 4;
-/// Endpoints of a service in one item: with the longest host names they take two thirds of a piece.
-const MOST_ENDPOINTS: usize = 4_000;
 /// Bytes of a secret or config in one item.
 const VALUE_BYTES: usize = PIECE_BYTES / 2;
 /// What a message costs beside its own bytes.
@@ -23,18 +24,6 @@ pub fn assignments(delivery: &Delivery<TaskAssignment>) -> Vec<pb::Assignments> 
     let put = delivery.put.iter().map(|assignment| (&**assignment).into());
     let message = |Piece { full, more, put, remove }| pb::Assignments { full, more, put, remove };
     cut(delivery.full, remove, put).into_iter().map(message).collect()
-}
-
-/// The messages of a delivery of a network view, which is that of the state at `version`. The receiver joins the parts of a large service.
-#[must_use]
-pub fn network(delivery: &Delivery<ViewItem>, version: Version) -> Vec<pb::NetworkPiece> {
-    let parts = |item: &ViewItem| match item {
-        ViewItem::Service(service) => service.parts(MOST_ENDPOINTS).into_iter().map(|part| (&ViewItem::Service(part)).into()).collect(),
-        ViewItem::Own(_) | ViewItem::Peer(_) | ViewItem::Network(_) | ViewItem::Routing(_) => vec![item.into()],
-    };
-    let put = delivery.put.iter().flat_map(|item| parts(item));
-    let message = |Piece { full, more, put, remove }| pb::NetworkPiece { full, more, version: version.0, put, remove };
-    cut(delivery.full, delivery.remove.iter().map(Into::into), put).into_iter().map(message).collect()
 }
 
 /// The messages of a delivery of secrets and configs. The receiver joins the parts of a large one.

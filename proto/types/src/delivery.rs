@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use itertools::{EitherOrBoth, Itertools as _};
 use serde::{Deserialize, Serialize};
 
 /// A thing that nodes are told of.
@@ -53,11 +54,15 @@ impl<T: Delivered> Delivery<T> {
     /// What takes the set `sent` to the set `wanted`.
     #[must_use]
     pub fn between(sent: &Items<T>, wanted: &Items<T>) -> Self {
-        Self {
-            full: false,
-            put: wanted.iter().filter(|(key, item)| sent.get(key) != Some(item)).map(|(_, item)| Arc::clone(item)).collect(),
-            remove: sent.keys().filter(|key| !wanted.contains_key(key)).copied().collect(),
+        let mut delivery = Self::default();
+        for pair in sent.iter().merge_join_by(wanted, |(had, _), (key, _)| had.cmp(key)) {
+            match pair {
+                EitherOrBoth::Both((_, had), (_, item)) if had == item => {}
+                EitherOrBoth::Both(_, (_, item)) | EitherOrBoth::Right((_, item)) => delivery.put.push(Arc::clone(item)),
+                EitherOrBoth::Left((key, _)) => delivery.remove.push(*key),
+            }
         }
+        delivery
     }
 
     /// What to send next in a session that was sent `sent`. The first is a whole set, even when it is empty.

@@ -199,8 +199,7 @@ impl ServiceView {
     /// The same service in parts of at most `most` endpoints: a large one does not fit one message.
     #[must_use]
     pub fn parts(&self, most: usize) -> Vec<Self> {
-        let without = |network: &ServiceNetworkView| ServiceNetworkView { endpoints: Vec::new(), ..network.clone() };
-        let rest = Self { networks: self.networks.iter().map(without).collect(), ..self.clone() };
+        let rest = self.bare();
         let mut parts = vec![rest.clone()];
         let mut room = most;
         for (place, network) in self.networks.iter().enumerate() {
@@ -216,6 +215,13 @@ impl ServiceView {
             }
         }
         parts
+    }
+
+    /// The same service without endpoints.
+    pub(crate) fn bare(&self) -> Self {
+        let bare = |part: &ServiceNetworkView| ServiceNetworkView { aliases: part.aliases.clone(), endpoints: Vec::new(), ..*part };
+        let networks = self.networks.iter().map(bare).collect();
+        Self { name: self.name.clone(), networks, ports: self.ports.clone(), routes: self.routes.clone(), ..*self }
     }
 
     /// Takes in the next part of the same service.

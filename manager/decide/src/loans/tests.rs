@@ -89,7 +89,7 @@ fn a_borrower_sees_the_network_and_its_services_and_is_routed_to() {
     let mut bed = bed(2, "10.1.0.0/24");
     let (mut fabric, from) = (Fabric::of(&bed.view()), bed.events.len());
     borrow(&mut bed, 2, 9).unwrap();
-    let told = |bed: &Testbed, from: usize| bed.events[from..].iter().any(|event| concerns(event, &bed.view()).includes(node_id(2)));
+    let told = |bed: &Testbed, from: usize| concerns(&bed.events[from..], &bed.view()).includes(node_id(2));
     assert!(told(&bed, from));
     let before = bed.events.len();
     bed.create(1, web(0));
@@ -119,7 +119,7 @@ fn a_node_names_its_own_addresses_alone_and_the_names_go_with_the_block() {
     bed.apply(tell(&bed, 2, &greedy).into_iter().collect());
     assert_eq!((has(&bed), bed.view().format()), (names(&[(1, "db"), (17, "cache")]), Format::LENT_NAMES));
     assert_eq!((tell(&bed, 2, &greedy), tell(&bed, 3, &greedy)), (None, None));
-    let told = [1, 2, 3].map(|node| concerns(&bed.events[from], &bed.view()).includes(node_id(node)));
+    let told = [1, 2, 3].map(|node| concerns(&bed.events[from..=from], &bed.view()).includes(node_id(node)));
     assert_eq!(told, [true, true, false]);
 
     bed.apply(take_back(&bed.view(), node_id(1), &[1]));

@@ -32,79 +32,80 @@ impl Concerned {
             Self::Nodes(nodes) => nodes.contains(&node),
         }
     }
-
-    /// Those of both.
-    #[must_use]
-    pub fn and(self, other: Self) -> Self {
-        match (self, other) {
-            (Self::Nodes(mut nodes), Self::Nodes(others)) => {
-                nodes.extend(others);
-                Self::Nodes(nodes)
-            }
-            (Self::All, _) | (_, Self::All) => Self::All,
-        }
-    }
 }
 
-/// Whose view an event can change. `view` shows the event, and perhaps later ones.
+/// Whom one event concerns. Thousands of tasks may name one network, whose members are then looked up once.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Who {
+    All,
+    Node(NodeId),
+    Members(NetworkId),
+}
+
+/// Whose view some events can change. `view` shows them, and perhaps later ones.
 #[must_use]
-pub fn concerns(event: &Event, view: &View) -> Concerned {
+pub fn concerns(events: &[Event], view: &View) -> Concerned {
+    let mut nodes = BTreeSet::new();
+    for who in events.iter().flat_map(|event| of_event(event, view)).collect::<BTreeSet<Who>>() {
+        match who {
+            Who::All => return Concerned::All,
+            Who::Node(node) => nodes.extend([node]),
+            Who::Members(network) => nodes.extend(members(view, network)),
+        }
+    }
+    Concerned::Nodes(nodes)
+}
+
+fn of_event(event: &Event, view: &View) -> Vec<Who> {
     let after = event.after();
     let before = event.before.as_ref();
     match &event.object {
-        Object::Named(_) if routing::is_changed_by(event) => Concerned::All,
-        Object::Named(_) => Concerned::nobody(),
-        Object::Cluster(_) => {
-            if event.kind == EventKind::Created {
-                Concerned::All
-            } else {
-                Concerned::nobody()
-            }
-        }
+        Object::Named(_) if routing::is_changed_by(event) => vec![Who::All],
+        Object::Cluster(_) if event.kind == EventKind::Created => vec![Who::All],
+        Object::Named(_) | Object::Cluster(_) => Vec::new(),
         Object::Node(_) => of_node(view, before.and_then(Object::node), after.and_then(Object::node)),
-        Object::Network(_) => of_network(view, before.and_then(Object::network), after.and_then(Object::network)),
-        Object::Service(_) => of_service(view, before.and_then(Object::service), after.and_then(Object::service)),
-        Object::Task(_) if bug!(ViewForgotten) => Concerned::nobody(),
+        Object::Network(_) => of_network(before.and_then(Object::network), after.and_then(Object::network)),
+        Object::Service(_) => of_service(before.and_then(Object::service), after.and_then(Object::service)),
+        Object::Task(_) if bug!(ViewForgotten) => Vec::new(),
         Object::Task(_) => of_task(view, before.and_then(Object::task), after.and_then(Object::task)),
     }
 }
 
 /// Every node knows the others; whether one is ready matters where its tasks get traffic.
-fn of_node(view: &View, before: Option<&Node>, after: Option<&Node>) -> Concerned {
+fn of_node(view: &View, before: Option<&Node>, after: Option<&Node>) -> Vec<Who> {
     let peer = |node: &Node| (node.number, node.description.data_address, routing::is_off(node));
     if before.map(peer) != after.map(peer) {
-        return Concerned::All;
+        return vec![Who::All];
     }
     let Some(id) = after.map(|node| node.id).filter(|_| before.is_some_and(node_is_ready) != after.is_some_and(node_is_ready)) else {
-        return Concerned::nobody();
+        return Vec::new();
     };
-    let tasks = view.tasks_on_node(id).filter(|task| takes_traffic(task));
-    tasks.fold(Concerned::nobody(), |concerned, task| concerned.and(senders(view, task)))
+    view.tasks_on_node(id).filter(|task| takes_traffic(task)).flat_map(|task| senders(view, task)).collect()
 }
 
 /// Every node knows which blocks the others have, and those in it the names there. Its own name and the subnet never change.
-fn of_network(view: &View, before: Option<&Network>, after: Option<&Network>) -> Concerned {
+fn of_network(before: Option<&Network>, after: Option<&Network>) -> Vec<Who> {
     let of_nodes = |network: &Network| {
         let blocks = network.blocks.iter().filter(|(_, owner)| owner.node().is_some());
         blocks.map(|(number, owner)| (*number, *owner)).collect::<Vec<_>>()
     };
     if before.map(of_nodes).unwrap_or_default() != after.map(of_nodes).unwrap_or_default() {
-        return Concerned::All;
+        return vec![Who::All];
     }
     let renamed = before.zip(after).filter(|(before, after)| before.names != after.names);
-    Concerned::Nodes(renamed.into_iter().flat_map(|(_, network)| members(view, network.id)).collect())
+    renamed.into_iter().map(|(_, network)| Who::Members(network.id)).collect()
 }
 
-fn of_service(view: &View, before: Option<&Service>, after: Option<&Service>) -> Concerned {
+fn of_service(before: Option<&Service>, after: Option<&Service>) -> Vec<Who> {
     let is_same = before.zip(after).is_some_and(|(before, after)| looks_alike(before, after));
     if is_same {
-        return Concerned::nobody();
+        return Vec::new();
     }
     let both = || before.into_iter().chain(after);
     if both().any(Service::faces_world) {
-        return Concerned::All;
+        return vec![Who::All];
     }
-    Concerned::Nodes(both().flat_map(|service| service.spec.task.network_ids()).flat_map(|network| members(view, network)).collect())
+    both().flat_map(|service| service.spec.task.network_ids()).map(Who::Members).collect()
 }
 
 /// Whether views show two versions of a service alike.
@@ -124,23 +125,18 @@ fn stage(service: &Service) -> impl PartialEq + use<> {
 }
 
 /// Its own node when it begins or ends to need its networks; whoever sends it traffic when it begins or ends to take some.
-fn of_task(view: &View, before: Option<&Task>, after: Option<&Task>) -> Concerned {
-    let mut concerned = Concerned::nobody();
-    if before.is_some_and(is_attached) != after.is_some_and(is_attached) {
-        concerned = Concerned::Nodes(before.into_iter().chain(after).filter_map(|task| task.node).collect());
-    }
-    if before.is_some_and(takes_traffic) != after.is_some_and(takes_traffic) {
-        concerned = before.into_iter().chain(after).fold(concerned, |concerned, task| concerned.and(senders(view, task)));
-    }
-    concerned
+fn of_task(view: &View, before: Option<&Task>, after: Option<&Task>) -> Vec<Who> {
+    let changing = |is: fn(&Task) -> bool| before.into_iter().chain(after).filter(move |_| before.is_some_and(is) != after.is_some_and(is));
+    let own = changing(is_attached).filter_map(|task| task.node).map(Who::Node);
+    own.chain(changing(takes_traffic).flat_map(|task| senders(view, task))).collect()
 }
 
 /// The nodes that may send traffic to a task.
-fn senders(view: &View, task: &Task) -> Concerned {
+fn senders(view: &View, task: &Task) -> Vec<Who> {
     match view.service(task.service) {
-        None => Concerned::nobody(),
-        Some(service) if service.faces_world() => Concerned::All,
-        Some(_) => Concerned::Nodes(task.addresses.iter().flat_map(|has| members(view, has.network)).collect()),
+        None => Vec::new(),
+        Some(service) if service.faces_world() => vec![Who::All],
+        Some(_) => task.addresses.iter().map(|has| Who::Members(has.network)).collect(),
     }
 }
 

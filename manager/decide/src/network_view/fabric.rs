@@ -88,10 +88,18 @@ impl Fabric {
     /// The view of a node. `view` is the one that the fabric last followed. Empty for a node that has no number yet.
     #[must_use]
     pub fn wanted(&self, view: &View, node: NodeId) -> ViewItems {
-        let Some(own) = own(view, node) else { return ViewItems::new() };
+        let (mut items, peers) = self.parts(view, node);
+        items.extend(peers.iter().filter(|(key, _)| **key != ViewKey::Peer(node)).map(|(key, peer)| (*key, Arc::clone(peer))));
+        items
+    }
+
+    /// The same in two parts: all but the peers, and all nodes as peers, this one too. Those stay one object for all nodes until one changes, so
+    /// that most looks need not walk over them.
+    #[must_use]
+    pub fn parts(&self, view: &View, node: NodeId) -> (ViewItems, Arc<ViewItems>) {
+        let Some(own) = own(view, node) else { return Default::default() };
         let local = self.local_networks(view, node);
-        let mut items = self.peers.items(node);
-        items.insert(ViewKey::Own, Arc::new(ViewItem::Own(own)));
+        let mut items = ViewItems::from([(ViewKey::Own, Arc::new(ViewItem::Own(own)))]);
         items.extend(local.iter().filter_map(|id| Some((ViewKey::Network(*id), Arc::clone(self.networks.get(id)?)))));
         items.extend(self.borrowed_by(node).map(|network| (ViewKey::Network(network.id), Arc::new(ViewItem::Network(network.clone())))));
         items.extend(view.node(node).and_then(|node| self.for_routers.item(node)).map(|item| (ViewKey::Routing, item)));
@@ -101,7 +109,7 @@ impl Fabric {
                 items.insert(ViewKey::Service(id), item);
             }
         }
-        items
+        (items, self.peers.items())
     }
 
     /// The certificates that a node serves, with their keys. They are no part of its view, which it writes to its disk.

@@ -9,33 +9,31 @@ use cluster_types::{Node, NodeId, PeerView, Subnet, ViewItem, ViewItems, ViewKey
 /// All nodes that take part in the overlay. Any of them can be where traffic enters, so that one without blocks counts too.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Peers {
-    nodes: BTreeMap<NodeId, Arc<ViewItem>>,
+    nodes: Arc<ViewItems>,
     blocks: BTreeMap<NodeId, BTreeSet<Subnet>>,
 }
 
 impl Peers {
     pub(super) fn of(view: &View) -> Self {
-        let mut peers = Self { nodes: BTreeMap::new(), blocks: blocks(view) };
+        let mut peers = Self { nodes: Arc::default(), blocks: blocks(view) };
         view.nodes().for_each(|node| peers.follow_node(view, node.id));
         peers
     }
 
-    /// All nodes but one.
-    pub(super) fn items(&self, but: NodeId) -> ViewItems {
-        self.nodes.iter().filter(|(id, _)| **id != but).map(|(id, item)| (ViewKey::Peer(*id), Arc::clone(item))).collect()
+    pub(super) fn items(&self) -> Arc<ViewItems> {
+        Arc::clone(&self.nodes)
     }
 
     /// A node came, went or changed.
     pub(super) fn follow_node(&mut self, view: &View, id: NodeId) {
-        match view.node(id).and_then(|node| self.peer(node)) {
-            None => drop(self.nodes.remove(&id)),
-            Some(peer) => {
-                let item = ViewItem::Peer(peer);
-                if self.nodes.get(&id).is_none_or(|has| **has != item) {
-                    self.nodes.insert(id, Arc::new(item));
-                }
-            }
+        let (key, item) = (ViewKey::Peer(id), view.node(id).and_then(|node| self.peer(node)).map(ViewItem::Peer));
+        if self.nodes.get(&key).map(|has| &**has) == item.as_ref() {
+            return;
         }
+        match item {
+            Some(item) => Arc::make_mut(&mut self.nodes).insert(key, Arc::new(item)),
+            None => Arc::make_mut(&mut self.nodes).remove(&key),
+        };
     }
 
     /// Blocks were claimed or released, or networks removed.

@@ -29,7 +29,7 @@ impl Watcher {
         let events = &bed.events[self.seen..];
         self.seen = bed.events.len();
         self.fabric.follow(&view, events);
-        let concerned = events.iter().fold(Concerned::nobody(), |concerned, event| concerned.and(concerns(event, &view)));
+        let concerned = concerns(events, &view);
         self.views.retain(|node, _| view.node(*node).is_some());
         for node in view.nodes() {
             let new = wanted(&view, node.id);
@@ -171,10 +171,7 @@ fn a_report_that_moves_no_traffic_concerns_nobody() {
     local.task.networks = vec![attachment(net)];
     bed.create(1, local);
     bed.pass();
-    let concerned = |bed: &Testbed, from: usize| {
-        let view = bed.view();
-        bed.events[from..].iter().fold(Concerned::nobody(), |concerned, event| concerned.and(concerns(event, &view)))
-    };
+    let concerned = |bed: &Testbed, from: usize| concerns(&bed.events[from..], &bed.view());
     let (before, both) = (bed.events.len(), Concerned::Nodes([node_id(1), node_id(2)].into()));
     bed.agents();
     bed.agents();

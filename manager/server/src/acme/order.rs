@@ -105,9 +105,10 @@ impl Case<'_> {
         let order = self.certificate.order.as_mut().filter(|_| answer.len() <= ANSWER);
         order.ok_or_else(|| Failed::refused("the authority's token is too long"))?.answer = Some(answer.to_owned());
         let (version, begun) = (self.save().await?, Instant::now());
-        self.core.sessions.wake_all(version);
         let slowest = || drain::slowest(&self.core.raft.view(), &self.core.sessions.progress());
         while slowest().is_some_and(|slowest| slowest < version) && begun.elapsed() < HOSTS {
+            // A host whose view stays the same has the version once its session has looked.
+            self.core.sessions.wake_all();
             sleep(SOON).await;
         }
         Ok(())

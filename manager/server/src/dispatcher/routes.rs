@@ -5,14 +5,12 @@ use std::collections::BTreeSet;
 use cluster_api::pb::manager_message::Item;
 use cluster_decide::network_view::{self, Concerned};
 use cluster_decide::values;
-use cluster_types::{
-    Change, Event, EventKind, ManagerSeat, NodeId, NodeState, NodeStatus, NodeStep, Object, Role, Task, TaskState, Version,
-};
+use cluster_types::{Change, Event, EventKind, ManagerSeat, NodeId, NodeState, NodeStatus, NodeStep, Object, Role, Task, TaskState};
 
 use crate::core::Core;
 
-/// Follows the events of the entry at `index`.
-pub(crate) fn follow(core: &Core, index: Version, events: &[Event]) {
+/// Follows the events of one entry.
+pub(crate) fn follow(core: &Core, events: &[Event]) {
     let mut wake = BTreeSet::new();
     if events.iter().any(changes_managers) {
         tell_managers(core);
@@ -31,18 +29,15 @@ pub(crate) fn follow(core: &Core, index: Version, events: &[Event]) {
         }
     }
     wake.extend(core.ahead().follow(&view, events));
-    if shows(core, events, &mut wake) { core.sessions.wake_all(index) } else { core.sessions.wake(wake, index) }
+    if shows(core, events, &mut wake) { core.sessions.wake_all() } else { core.sessions.wake(wake) }
 }
 
 /// Adds the nodes whose network views may change. Whether it may be those of all nodes, or a task drains: then each session looks, if only
 /// to find that its node has it out already.
 fn shows(core: &Core, events: &[Event], nodes: &mut BTreeSet<NodeId>) -> bool {
-    let view = core.raft.view();
-    for event in events {
-        match network_view::concerns(event, &view) {
-            Concerned::All => return true,
-            Concerned::Nodes(concerned) => nodes.extend(concerned),
-        }
+    match network_view::concerns(events, &core.raft.view()) {
+        Concerned::All => return true,
+        Concerned::Nodes(concerned) => nodes.extend(concerned),
     }
     events.iter().any(is_draining)
 }

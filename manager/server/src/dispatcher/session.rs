@@ -15,6 +15,7 @@ use cluster_types::{
     Assignments, Change, Delivery, ImageAhead, Items, Node, NodeNetwork, NodeState, NodeStatus, NodeStep, NodeValue, Role, SessionStamp,
     Version,
 };
+use futures::future::OptionFuture;
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
@@ -50,8 +51,6 @@ pub(crate) struct Session {
     /// The images that it is to fetch for what comes later.
     ahead: Option<Items<ImageAhead>>,
     shown: Shown,
-    /// Whether something may have changed since the last look.
-    behind: bool,
     /// What the node said last of its data path.
     described: Option<NodeNetwork>,
     received: u64,
@@ -63,7 +62,7 @@ type Ended = Result<(), Status>;
 
 impl Session {
     /// A session that nothing was sent in.
-    pub(crate) fn new(core: Arc<Core>, term: Term, handle: Arc<Handle>, outbox: Outbox, peer: Visitor, envelope: Option<Envelope>) -> Self {
+    pub(crate) fn new(core: Arc<Core>, term: Term, handle: Arc<Handle>, outbox: Outbox, peer: Visitor, hello: &pb::Hello) -> Self {
         let stamp = SessionStamp { incarnation: term.incarnation, term: term.number, sequence: 0 };
         Self {
             core,
@@ -77,10 +76,9 @@ impl Session {
             sent: None,
             given: None,
             certified: None,
-            envelope,
+            envelope: Envelope::of(&hello.value_key),
             ahead: None,
-            shown: Shown::default(),
-            behind: true,
+            shown: Shown::to(hello),
             described: None,
             received: 0,
             acknowledged: 0,
@@ -110,8 +108,6 @@ impl Session {
         let node = self.handle.node;
         let view = self.core.raft.view();
         let known = view.node(node).ok_or_else(ApiError::removed)?;
-        // What is noted later wakes the session.
-        self.handle.look(self.core.looks.index());
         if let Some(description) = description {
             let description = described::read(description).map_err(|error| Status::from(error.within("hello.description")))?;
             if known.description != description {
@@ -129,7 +125,11 @@ impl Session {
     async fn serve(&mut self, inbox: &mut Streaming<pb::AgentMessage>) -> Ended {
         let (core, handle) = (Arc::clone(&self.core), Arc::clone(&self.handle));
         let term = self.term.clone();
+        let mut turn = None;
         loop {
+            if turn.is_none() && handle.take_change() {
+                turn = Some(core.looks.turn());
+            }
             let silence = self.grace();
             tokio::select! {
                 biased;
@@ -141,9 +141,11 @@ impl Session {
                     Ok(Ok(None) | Err(_)) => return Ok(()),
                 },
                 () = handle.woken() => self.catch_up().await?,
-                () = self.due(), if !self.behind => self.behind = true,
-                // Last, and given up for anything else: it may take a while, and heartbeats must not wait for it.
-                turn = core.looks.at_least(handle.needed()), if self.behind => self.look(&turn.look).await?,
+                () = self.due(), if turn.is_none() => handle.look(),
+                Some(look) = OptionFuture::from(turn.as_mut()) => {
+                    turn = None;
+                    self.look(&*look.map_err(|_| core.not_leading())?).await?;
+                }
             }
         }
     }
@@ -180,18 +182,16 @@ impl Session {
         }
     }
 
-    /// Sends what waits: messages for log readers and acknowledgements. Takes note of a change, to look at it.
+    /// Sends what waits: messages for log readers and acknowledgements.
     async fn catch_up(&mut self) -> Ended {
         for message in self.handle.take_messages() {
             self.send(message).await?;
         }
-        self.behind |= self.handle.take_change();
         self.acknowledge().await
     }
 
     /// Looks at the node and its tasks, and sends what is new: first what the network is, then what is to run in it.
     async fn look(&mut self, look: &Look) -> Ended {
-        self.behind = false;
         let view = self.core.raft.view();
         let node = view.node(self.handle.node).ok_or_else(ApiError::removed)?;
         if self.stands_otherwise(node) {

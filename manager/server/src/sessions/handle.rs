@@ -28,8 +28,6 @@ pub(crate) struct Handle {
     lost: AtomicBool,
     /// Whether its assignments, its network view or its node may have changed.
     changed: AtomicBool,
-    /// The newest entry that may have changed them.
-    needed: AtomicU64,
     progress: Mutex<Progress>,
     /// Who gets no new requests from the node and has not answered all old ones.
     answering: Mutex<BTreeSet<Ipv4Addr>>,
@@ -49,7 +47,6 @@ impl Handle {
             committed: AtomicU64::new(0),
             lost: AtomicBool::new(false),
             changed: AtomicBool::new(true),
-            needed: AtomicU64::new(0),
             progress: Mutex::default(),
             answering: Mutex::default(),
             messages: Mutex::default(),
@@ -91,21 +88,16 @@ impl Handle {
         self.committed.load(Ordering::Relaxed)
     }
 
-    /// Has the session look again, at a state that has the entry `index`.
-    pub(crate) fn look(&self, index: Version) {
-        self.needed.fetch_max(index.0, Ordering::Relaxed);
-        self.changed.store(true, Ordering::Release);
-        self.wake.notify_one();
+    /// Has the session look again. One that has not taken up the last such word is not woken again.
+    pub(crate) fn look(&self) {
+        if !self.changed.swap(true, Ordering::AcqRel) {
+            self.wake.notify_one();
+        }
     }
 
     /// Whether there is a change that the session has not looked at; it does now.
     pub(crate) fn take_change(&self) -> bool {
-        self.changed.swap(false, Ordering::Acquire)
-    }
-
-    /// The entry that the next look must include.
-    pub(crate) fn needed(&self) -> Version {
-        Version(self.needed.load(Ordering::Relaxed))
+        self.changed.swap(false, Ordering::AcqRel)
     }
 
     /// Takes note of how far the node has come with its network view. Whether it is further than before.

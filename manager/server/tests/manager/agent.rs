@@ -8,7 +8,7 @@ use cluster_api::pb::agent_message::Item as Up;
 use cluster_api::pb::dispatcher_client::DispatcherClient;
 use cluster_api::pb::manager_message::Item as Down;
 use cluster_api::{Credentials, pb};
-use cluster_types::{Delivery, ViewItem, ViewItems, ViewKey};
+use cluster_types::{ViewDelivery, ViewItem, ViewItems, ViewKey};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
@@ -36,7 +36,9 @@ pub(crate) struct Seen {
     /// How many views came, each counted once.
     pub(crate) views: u32,
     /// Pieces of a view that is not complete yet.
-    pieces: Delivery<ViewItem>,
+    pieces: ViewDelivery,
+    /// How many turnovers came.
+    pub(crate) turnovers: usize,
     /// Views are taken but not acknowledged: the host's data path hangs.
     pub(crate) silent: bool,
     /// The tasks that it was ever told to stop.
@@ -55,6 +57,9 @@ impl Seen {
         service.iter().flat_map(|view| &view.networks).flat_map(|network| &network.endpoints).map(|endpoint| endpoint.address).collect()
     }
 }
+
+/// The nonce of an agent that is older than turnovers.
+pub(crate) const EARLIER: &str = "earlier";
 
 pub(crate) struct Agent {
     pub(crate) told: Told,
@@ -75,7 +80,13 @@ impl Agent {
     pub(crate) fn start(hostname: &str, nonce: &str, channel: Channel) -> Self {
         let (told, (up, messages)) = (Told::default(), mpsc::channel(64));
         let description = Some((&description(hostname)).into());
-        let hello = pb::Hello { description, nonce: nonce.to_owned(), boot_id: "boot".into(), value_key: Vec::new() };
+        let hello = pb::Hello {
+            description,
+            nonce: nonce.to_owned(),
+            boot_id: "boot".into(),
+            value_key: Vec::new(),
+            takes_turnovers: nonce != EARLIER,
+        };
         up.try_send(pb::AgentMessage { item: Some(Up::Hello(hello)) }).unwrap();
         let running = tokio::spawn(run(channel, up.clone(), messages, Arc::clone(&told)));
         Self { told, up, running }
@@ -175,10 +186,11 @@ fn assign(seen: &mut Seen, piece: pb::Assignments) -> Option<Up> {
 
 fn show(seen: &mut Seen, piece: pb::NetworkPiece) -> Option<Up> {
     let (more, version) = (piece.more, piece.version);
-    assert_eq!(piece.full, seen.views == 0 && seen.pieces == Delivery::default(), "a session begins with a full view");
+    assert_eq!(piece.full, seen.views == 0 && seen.pieces == ViewDelivery::default(), "a session begins with a full view");
     let whole = seen.pieces.gather(piece.try_into().unwrap(), more)?;
     assert!(version > seen.version || seen.views == 0, "versions grow");
-    whole.apply(&mut seen.view);
+    seen.turnovers += whole.turnovers.len();
+    whole.apply(&mut seen.view).unwrap();
     (seen.version, seen.views) = (version, seen.views + 1);
     (!seen.silent).then_some(Up::NetworkApplied(pb::NetworkApplied { version }))
 }

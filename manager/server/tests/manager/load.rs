@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use cluster_types::ViewItem;
 use futures::StreamExt as _;
 
 use crate::agent::Agent;
@@ -37,4 +38,10 @@ async fn many_agents_cost_few_entries() {
     assert!(agents.iter().all(|agent| !agent.told.lock().unwrap().surprised), "an assignment came before its network");
     let told: Vec<usize> = agents.iter().map(|agent| agent.told.lock().unwrap().assignments.len()).collect();
     assert!(told.iter().max().unwrap() - told.iter().min().unwrap() <= 1, "not spread: {told:?}");
+    for agent in &agents {
+        bed.until("each node has all endpoints", async || agent.told.lock().unwrap().endpoints("web").len() as u64 == tasks).await;
+        let seen = agent.told.lock().unwrap();
+        let peers = seen.view.values().filter(|item| matches!(&***item, ViewItem::Peer(peer) if !peer.blocks.is_empty()));
+        assert_eq!(peers.count(), nodes - 1, "all others, and not itself");
+    }
 }

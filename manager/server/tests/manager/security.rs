@@ -152,7 +152,7 @@ async fn a_node_cannot_report_anothers_task() {
     let task = bed.tasks("web").await.remove(0);
     let status = pb::TaskStatus { state: pb::TaskState::Failed.into(), ..Default::default() };
     let forged = pb::Report { tasks: vec![pb::TaskReport { task: task.id.clone(), status: Some(status) }] };
-    let hello = pb::Hello { nonce: "x".into(), boot_id: "y".into(), description: None, value_key: Vec::new() };
+    let hello = pb::Hello { nonce: "x".into(), boot_id: "y".into(), ..Default::default() };
     let (up, messages) = tokio::sync::mpsc::channel(4);
     for item in [Up::Hello(hello), Up::Report(forged)] {
         up.try_send(pb::AgentMessage { item: Some(item) }).unwrap();

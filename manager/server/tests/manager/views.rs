@@ -9,13 +9,13 @@ use cluster_api::pb;
 use cluster_manager::{Clock, ManagerConfig, SystemClock};
 use cluster_types::{Timestamp, ViewItem, ViewKey};
 
-use crate::agent::Agent;
+use crate::agent::{Agent, EARLIER};
 use crate::testbed::{Bed, spec};
 
-/// A bed with two workers and their agents.
+/// A bed with two workers and their agents. The second is of an earlier version.
 async fn two(bed: &Bed) -> [Agent; 2] {
     let (first, second) = (bed.join("w1").await, bed.join("w2").await);
-    let agents = [Agent::start("w1", "n", bed.channel(&first)), Agent::start("w2", "n", bed.channel(&second))];
+    let agents = [Agent::start("w1", "n", bed.channel(&first)), Agent::start("w2", EARLIER, bed.channel(&second))];
     bed.until_ready("w1").await;
     bed.until_ready("w2").await;
     agents
@@ -72,6 +72,7 @@ async fn every_node_is_shown_the_endpoints_before_its_own_tasks() {
     for agent in &agents {
         bed.until("the others are gone", async || endpoints(agent, "web") == wanted).await;
     }
+    assert_eq!(agents.each_ref().map(|agent| agent.told.lock().unwrap().turnovers > 0), [true, false]);
     let stopped = async || agents.iter().map(told_to_stop).sum::<usize>() == 3;
     bed.until("they are told to stop", stopped).await;
 }

@@ -1,7 +1,7 @@
 //! The applier with a data path in the test's hands.
 
 use async_trait::async_trait;
-use cluster_types::{NetworkId, NetworkView, NodeNetwork, ViewItem};
+use cluster_types::{Delivery, NetworkId, NetworkView, NodeNetwork, ViewItem};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -52,7 +52,9 @@ impl Lab {
             names: Default::default(),
         };
         let put = vec![Arc::new(ViewItem::Network(network))];
-        self.views.take(7, Version(version), &Delivery { put, ..Delivery::default() });
+        self.views
+            .take(7, Version(version), ViewDelivery { items: Delivery { put, ..Delivery::default() }, turnovers: Vec::new() })
+            .unwrap();
     }
 
     async fn asked(&mut self) -> (u64, usize) {

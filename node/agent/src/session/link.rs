@@ -10,7 +10,7 @@ use cluster_api::pb::manager_message::Item as Hear;
 use cluster_api::status::{self, code};
 use cluster_api::{ApiError, FieldError, pb};
 use cluster_task::{Refused, Sequence};
-use cluster_types::{Delivery, Edition, ImageAhead, KnownManagers, NodeValue, SessionStamp, TaskAssignment, Version, ViewItem};
+use cluster_types::{Delivery, Edition, ImageAhead, KnownManagers, NodeValue, SessionStamp, TaskAssignment, Version, ViewDelivery};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -57,7 +57,7 @@ pub(super) struct Link<'a> {
     /// What those come in.
     envelope: Envelope,
     /// The same of the network view.
-    view: Delivery<ViewItem>,
+    view: ViewDelivery,
     /// The same of the images that are fetched ahead.
     ahead: Delivery<ImageAhead>,
     /// Counts the agent's sessions.
@@ -99,7 +99,7 @@ impl<'a> Link<'a> {
         let description = (agent.describe)();
         let (envelope, value_key) = Envelope::new();
         let (nonce, boot_id) = (agent.nonce.clone(), agent.boot_id.clone());
-        let hello = pb::Hello { description: Some((&description).into()), nonce, boot_id, value_key };
+        let hello = pb::Hello { description: Some((&description).into()), nonce, boot_id, value_key, takes_turnovers: true };
         say(&outgoing, Say::Hello(hello))?;
         let mut client = DispatcherClient::new(channel.clone());
         let answer = client.session(ReceiverStream::new(messages)).await.map_err(|status| refused(&status))?;
@@ -122,7 +122,7 @@ impl<'a> Link<'a> {
             values: Delivery::default(),
             certificates: Delivery::default(),
             envelope,
-            view: Delivery::default(),
+            view: ViewDelivery::default(),
             ahead: Delivery::default(),
             number: 0,
             logs,
@@ -261,8 +261,10 @@ impl<'a> Link<'a> {
     /// A network view goes to the applier, once it is whole; nobody waits for that.
     fn look_around(&mut self, piece: pb::NetworkPiece) -> Result<(), End> {
         let (more, version) = (piece.more, Version(piece.version));
-        if let Some(whole) = self.view.gather(read(piece)?, more) {
-            self.agent.views.take(self.number, version, &whole);
+        let piece = if self.agent.data_path.reads_views() { read(piece)? } else { ViewDelivery::default() };
+        if let Some(whole) = self.view.gather(piece, more) {
+            // The next session begins with a whole view.
+            self.agent.views.take(self.number, version, whole).map_err(|misfit| End::Lost(misfit.to_string()))?;
         }
         Ok(())
     }

@@ -3,11 +3,15 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use cluster_types::{Delivery, EndpointView, NetworkView, OwnView, PeerView, ServiceNetworkView, ServiceView, ViewItem, ViewKey};
+use cluster_types::{
+    EndpointView, NetworkView, OwnView, PeerView, ServiceNetworkView, ServiceView, Turnover, ViewDelivery, ViewItem, ViewKey,
+};
+use prost::Message as _;
 
 use super::network::{block, port};
 use super::{FieldError, list, optional, parsed, required, variant};
 use crate::pb;
+use crate::pb::turnover::Newcomer;
 use crate::pb::view_item::Item;
 use crate::pb::view_key::Key;
 
@@ -53,21 +57,11 @@ impl From<&ViewItem> for pb::ViewItem {
     }
 }
 
-impl TryFrom<pb::ViewItem> for ViewItem {
+impl TryFrom<pb::OwnView> for OwnView {
     type Error = FieldError;
 
-    fn try_from(item: pb::ViewItem) -> Result<Self, FieldError> {
-        match item.item.ok_or_else(|| FieldError::new("item", "is missing"))? {
-            Item::Own(own) => Ok(Self::Own(OwnView {
-                node: parsed("own.node", &own.node)?,
-                number: port("own.number", own.number)?,
-                pool: required("own.pool", own.pool)?,
-            })),
-            Item::Peer(peer) => peer.try_into().map(Self::Peer),
-            Item::Routing(routing) => routing.try_into().map(Self::Routing),
-            Item::Network(network) => network.try_into().map(Self::Network),
-            Item::Service(service) => service.try_into().map(Self::Service),
-        }
+    fn try_from(own: pb::OwnView) -> Result<Self, FieldError> {
+        Ok(Self { node: parsed("own.node", &own.node)?, number: port("own.number", own.number)?, pool: required("own.pool", own.pool)? })
     }
 }
 
@@ -208,12 +202,55 @@ impl TryFrom<pb::ServiceNetworkView> for ServiceNetworkView {
     }
 }
 
+impl From<Turnover> for pb::ViewItem {
+    fn from(Turnover { service, network, gone, come }: Turnover) -> Self {
+        let newcomer =
+            |it: EndpointView| Newcomer { address: it.address.into(), hostname: it.hostname, replica: it.replica.map(Into::into) };
+        let (gone, come) = (gone.into_iter().map(Into::into).collect(), come.into_iter().map(newcomer).collect());
+        Self { item: Some(Item::Turnover(pb::Turnover { service: service.to_string(), network: network.to_string(), gone, come })) }
+    }
+}
+
+impl TryFrom<pb::Turnover> for Turnover {
+    type Error = FieldError;
+
+    fn try_from(turnover: pb::Turnover) -> Result<Self, FieldError> {
+        let endpoint = |Newcomer { address, hostname, replica }| {
+            Ok(EndpointView { address: address.into(), hostname, replica: optional("turnover.come.replica", replica)? })
+        };
+        Ok(Self {
+            service: parsed("turnover.service", &turnover.service)?,
+            network: parsed("turnover.network", &turnover.network)?,
+            gone: turnover.gone.into_iter().map(Into::into).collect(),
+            come: turnover.come.into_iter().map(endpoint).collect::<Result<_, FieldError>>()?,
+        })
+    }
+}
+
 /// One piece; `more` and the version are for the caller to look at.
-impl TryFrom<pb::NetworkPiece> for Delivery<ViewItem> {
+impl TryFrom<pb::NetworkPiece> for ViewDelivery {
     type Error = FieldError;
 
     fn try_from(piece: pb::NetworkPiece) -> Result<Self, FieldError> {
-        let put = list("put", piece.put)?.into_iter().map(Arc::new).collect();
-        Ok(Self { full: piece.full, put, remove: list("remove", piece.remove)? })
+        let mut delivery = Self::default();
+        (delivery.items.full, delivery.items.remove) = (piece.full, list("remove", piece.remove)?);
+        for (place, encoded) in piece.put.iter().enumerate() {
+            take(&mut delivery, encoded).map_err(|error| error.within(&format!("put[{place}]")))?;
+        }
+        Ok(delivery)
     }
+}
+
+fn take(delivery: &mut ViewDelivery, encoded: &[u8]) -> Result<(), FieldError> {
+    let decoded = pb::ViewItem::decode(encoded).map_err(|error| FieldError::new("item", error.to_string()))?;
+    let item = match decoded.item.ok_or_else(|| FieldError::new("item", "is missing"))? {
+        Item::Own(own) => ViewItem::Own(own.try_into()?),
+        Item::Peer(peer) => ViewItem::Peer(peer.try_into()?),
+        Item::Routing(routing) => ViewItem::Routing(routing.try_into()?),
+        Item::Network(network) => ViewItem::Network(network.try_into()?),
+        Item::Service(service) => ViewItem::Service(service.try_into()?),
+        Item::Turnover(turnover) => return turnover.try_into().map(|turnover| delivery.turnovers.push(turnover)),
+    };
+    delivery.items.put.push(Arc::new(item));
+    Ok(())
 }

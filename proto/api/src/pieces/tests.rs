@@ -3,7 +3,7 @@
 use super::*;
 use cluster_types::{
     DesiredState, EndpointAffinity, EndpointMode, EndpointView, NetworkId, ServiceId, ServiceNetworkView, ServiceView, TaskAssignment,
-    TaskId, TaskSpec, Version, ViewItems, ViewKey,
+    TaskId, TaskSpec, Version, ViewDelivery, ViewItem, ViewItems, ViewKey,
 };
 use proptest::collection::vec;
 use std::sync::Arc;
@@ -40,6 +40,36 @@ fn item(number: u128, endpoints: u32) -> Arc<ViewItem> {
     }))
 }
 
+fn network(delivery: &Delivery<ViewItem>, version: Version) -> Vec<pb::NetworkPiece> {
+    Wording::default().pieces(delivery, None, version)
+}
+
+fn view(items: impl IntoIterator<Item = Arc<ViewItem>>) -> ViewItems {
+    items.into_iter().map(|item| (cluster_types::Delivered::key(&*item), item)).collect()
+}
+
+#[test]
+fn one_more_endpoint_is_a_few_bytes_that_all_nodes_share() {
+    let (wording, old, new) = (Wording::default(), view([item(1, 10_000)]), view([item(1, 10_001)]));
+    let told = |known| wording.pieces(&Delivery::between(&old, &new), known, Version(7)).remove(0).put;
+    let (first, second) = (told(Some(&old)), told(Some(&old)));
+    assert!(first.len() == 1 && first[0].len() < 100, "{first:?}");
+    assert_eq!(first[0].as_ptr(), second[0].as_ptr());
+    assert_eq!(told(None).len(), 3, "whole for who knows nothing of it");
+}
+
+/// Agents that are older than turnovers read `put` as a list of messages.
+#[test]
+fn earlier_agents_read_a_view() {
+    #[derive(prost::Message)]
+    struct Earlier {
+        #[prost(message, repeated, tag = "4")]
+        put: Vec<pb::ViewItem>,
+    }
+    let sent = network(&Delivery::whole(&view([item(1, 2)])), Version(7)).remove(0).encode_to_vec();
+    assert_eq!(Earlier::decode(sent.as_slice()).unwrap().put, [(&*item(1, 2)).into()]);
+}
+
 #[test]
 fn nothing_is_sent_for_nothing_but_an_empty_full_set() {
     assert!(assignments(&Delivery::default()).is_empty());
@@ -74,23 +104,24 @@ proptest::proptest! {
     #[test]
     fn the_pieces_of_a_view_are_small_and_together_make_it(
         sizes in vec(proptest::prop_oneof![3 => 0_u32..8_000, 1 => 8_000_u32..60_000], 0..6), removed in 0_u128..40_000, full: bool, version: u64,
+        had in 0_u32..20_000,
     ) {
         let put: Vec<_> = sizes.iter().enumerate().map(|(number, endpoints)| item(1_000_000 + number as u128, *endpoints)).collect();
         let remove: Vec<_> = (0..removed).map(|number| ViewKey::Service(ServiceId::from_bits(number))).collect();
         let delivery = Delivery { full, put, remove };
-        let mut items: ViewItems = (0..8).map(|number| (ViewKey::Service(ServiceId::from_bits(number)), item(number, 1))).collect();
+        let mut items = view((0..8).map(|number| item(number, 1)).chain([item(1_000_000, had)]));
         let mut wanted = items.clone();
         delivery.apply(&mut wanted);
-        let pieces = network(&delivery, Version(version));
+        let pieces = Wording::default().pieces(&delivery, Some(&items).filter(|_| !full), Version(version));
         for (place, piece) in pieces.iter().enumerate() {
             proptest::prop_assert!(piece.encoded_len() < MESSAGE_BYTES);
             proptest::prop_assert_eq!((piece.full, piece.version), (full && place == 0, version));
             proptest::prop_assert_eq!(piece.more, place + 1 < pieces.len());
         }
-        let mut gathered = Delivery::default();
+        let mut gathered = ViewDelivery::default();
         for piece in pieces {
             let more = piece.more;
-            gathered.gather(piece.try_into().unwrap(), more).into_iter().for_each(|whole| whole.apply(&mut items));
+            gathered.gather(piece.try_into().unwrap(), more).into_iter().for_each(|whole| whole.apply(&mut items).unwrap());
         }
         proptest::prop_assert_eq!(items, wanted);
     }

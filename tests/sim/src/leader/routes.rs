@@ -44,12 +44,9 @@ impl Manager {
 
     /// Adds the nodes whose network views may change. Whether it may be those of all nodes, or a task drains.
     fn shows(&self, events: &[Event], nodes: &mut BTreeSet<NodeId>) -> bool {
-        let view = self.state.view();
-        for event in events {
-            match network_view::concerns(event, &view) {
-                Concerned::All => return true,
-                Concerned::Nodes(concerned) => nodes.extend(concerned),
-            }
+        match network_view::concerns(events, &self.state.view()) {
+            Concerned::All => return true,
+            Concerned::Nodes(concerned) => nodes.extend(concerned),
         }
         events.iter().any(is_draining)
     }

@@ -2,12 +2,15 @@
 //! the drain: a task is told to stop only when no node sends it new connections any more.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use cluster_api::pb;
 use cluster_api::pb::manager_message::Item;
-use cluster_api::{pb, pieces};
 use cluster_decide::drain;
 use cluster_state::View;
-use cluster_types::{Delivery, TaskAssignment, TaskId, TaskState, Timestamp, Version, ViewItems, ViewKey};
+use cluster_types::{
+    Delivered as _, Delivery, NodeId, TaskAssignment, TaskId, TaskState, Timestamp, Version, ViewItem, ViewItems, ViewKey,
+};
 
 use super::{Ended, Session};
 use crate::looks::Look;
@@ -18,11 +21,36 @@ const ANSWERING: usize = 10_000;
 /// What the node was shown.
 #[derive(Default)]
 pub(super) struct Shown {
+    /// All but the other nodes.
     items: Option<ViewItems>,
+    /// All nodes, itself among them. Sessions share this.
+    peers: Arc<ViewItems>,
+    takes_turnovers: bool,
     /// The entry up to which it was looked at.
     looked: Version,
     /// When tasks are held back no longer, whatever the nodes say.
     due: Option<Timestamp>,
+}
+
+impl Shown {
+    /// Nothing, to an agent that said hello.
+    pub(super) fn to(hello: &pb::Hello) -> Self {
+        Self { takes_turnovers: hello.takes_turnovers, ..Self::default() }
+    }
+
+    /// The messages that lead to the view that a node is to have now.
+    fn next(&mut self, node: NodeId, look: &Look) -> Vec<pb::NetworkPiece> {
+        let (wanted, peers) = look.fabric.parts(&look.view, node);
+        let mut delivery = self.items.as_ref().map_or_else(|| Delivery::whole(&wanted), |sent| Delivery::between(sent, &wanted));
+        if !Arc::ptr_eq(&self.peers, &peers) {
+            let changed = Delivery::<ViewItem>::between(&self.peers, &peers);
+            delivery.put.extend(changed.put.into_iter().filter(|peer| peer.key() != ViewKey::Peer(node)));
+            delivery.remove.extend(changed.remove);
+            self.peers = peers;
+        }
+        let known = self.items.replace(wanted).filter(|_| self.takes_turnovers);
+        look.wording.pieces(&delivery, known.as_ref(), look.index)
+    }
 }
 
 impl Session {
@@ -33,9 +61,8 @@ impl Session {
         if self.shown.items.is_some() && index <= self.shown.looked {
             return Ok(());
         }
-        let wanted = look.fabric.wanted(&look.view, self.handle.node);
         self.shown.looked = index;
-        let pieces = pieces::network(&Delivery::next(&mut self.shown.items, wanted), index);
+        let pieces = self.shown.next(self.handle.node, look);
         // Before anything is sent: the acknowledgement may be fast.
         if self.handle.progress(|progress| progress.look(index, !pieces.is_empty())) {
             self.core.sessions.applied();

@@ -201,7 +201,7 @@ impl FakeSession {
 
     /// A change of the network view, or a part of one. It does not count in the sequence.
     pub(super) async fn view(&mut self, version: u64, more: bool, delivery: &Delivery<ViewItem>) {
-        for piece in pieces::network(delivery, Version(version)) {
+        for piece in pieces::Wording::default().pieces(delivery, None, Version(version)) {
             self.say(Item::Network(pb::NetworkPiece { more, ..piece })).await;
         }
     }

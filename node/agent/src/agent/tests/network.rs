@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use async_trait::async_trait;
-use cluster_types::{NetworkId, NetworkView, NodeNetwork, Version, ViewItem, ViewItems, ViewKey};
+use cluster_types::{NetworkId, NetworkView, NodeNetwork, ServiceId, Turnover, Version, ViewItem, ViewItems, ViewKey};
 
 use super::*;
 use crate::DataPath;
@@ -119,6 +119,20 @@ async fn a_view_outlives_its_session_and_a_full_one_replaces_it() {
     // Neither the old session's version nor the lost one is told in this session.
     assert_eq!(session.applied().await, 8);
     assert_eq!(path.carries(), ["net-2", "net-3"]);
+}
+
+#[tokio::test]
+async fn a_turnover_of_an_unknown_service_ends_the_session_and_applies_nothing() {
+    let (mut lab, path) = (Lab::new().await, FakePath::new(0));
+    let _agent = agent_over(&lab, &path).await;
+    let mut session = lab.manager.welcome(1).await;
+    session.view(5, false, &view(true, &[1])).await;
+    assert_eq!(session.applied().await, 5);
+    let turnover = Turnover { service: ServiceId::from_bits(9), network: NetworkId::from_bits(1), gone: Vec::new(), come: Vec::new() };
+    let put = [pb::ViewItem::from(&*network(2)), turnover.into()].map(|item| prost::Message::encode_to_vec(&item).into());
+    session.say(Item::Network(pb::NetworkPiece { version: 6, put: put.into(), ..Default::default() })).await;
+    session.ended().await;
+    assert_eq!(path.carries(), ["net-1"]);
 }
 
 #[tokio::test]

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use cluster_types::{
     BlockOwner, Canary, Delivery, Endpoint, EndpointAffinity, EndpointMode, EndpointSpec, EndpointView, Network, NetworkAttachment,
     NetworkPool, NetworkSpec, NetworkView, NodeNetwork, OwnView, PeerView, Protocol, Ratio, RoutesView, ServiceNetworkView, ServiceView,
-    Subnet, TaskAddress, Version, ViewItem, ViewKey,
+    Subnet, TaskAddress, Turnover, Version, ViewDelivery, ViewItem, ViewKey,
 };
 use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
+use prost::Message as _;
 
 use super::{id, labels, meta, port, text, texts};
 use crate::{FieldError, pb, pieces};
@@ -147,15 +148,24 @@ proptest! {
     #[test]
     fn views_come_back_as_they_went(full: bool, version: u64, put in vec(view_item(), 0..4), remove in vec(view_key(), 0..3)) {
         let delivery = Delivery { full, put: put.into_iter().map(Arc::new).collect(), remove };
-        let piece = pieces::network(&delivery, Version(version)).pop().unwrap_or_default();
-        prop_assert_eq!(Delivery::<ViewItem>::try_from(piece), Ok(delivery));
+        let piece = pieces::Wording::default().pieces(&delivery, None, Version(version)).pop().unwrap_or_default();
+        prop_assert_eq!(ViewDelivery::try_from(piece).map(|read| read.items), Ok(delivery));
+    }
+
+    #[test]
+    fn turnovers_come_back_as_they_went(service in service_view(), gone in vec(any::<std::net::Ipv4Addr>(), 0..3)) {
+        for part in service.networks {
+            let turnover = Turnover { service: service.id, network: part.network, gone: gone.clone(), come: part.endpoints };
+            let piece = pb::NetworkPiece { put: vec![pb::ViewItem::from(turnover.clone()).encode_to_vec().into()], ..Default::default() };
+            prop_assert_eq!(ViewDelivery::try_from(piece).map(|read| read.turnovers), Ok(vec![turnover]));
+        }
     }
 }
 
 #[test]
 fn what_is_wrong_in_a_view_is_named_by_its_path() {
-    let refused = |piece: pb::NetworkPiece| Delivery::<ViewItem>::try_from(piece).unwrap_err().to_string();
-    let put = |item| refused(pb::NetworkPiece { put: vec![pb::ViewItem { item }], ..Default::default() });
+    let refused = |piece: pb::NetworkPiece| ViewDelivery::try_from(piece).unwrap_err().to_string();
+    let put = |item| refused(pb::NetworkPiece { put: vec![pb::ViewItem { item }.encode_to_vec().into()], ..Default::default() });
     assert_eq!(put(None), "put[0].item: is missing");
     let peer = pb::PeerView { node: "0".repeat(25), underlay: "10.0.0.1".into(), blocks: vec!["10.0.0.1/8".into()], ..Default::default() };
     assert_eq!(put(Some(pb::view_item::Item::Peer(peer))), "put[0].peer.blocks: `10.0.0.1/8` is no subnet");
