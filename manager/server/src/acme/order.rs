@@ -108,7 +108,8 @@ impl Case<'_> {
         let slowest = || drain::slowest(&self.core.raft.view(), &self.core.sessions.progress());
         while slowest().is_some_and(|slowest| slowest < version) && begun.elapsed() < HOSTS {
             // A host whose view stays the same has the version once its session has looked.
-            self.core.sessions.wake_all();
+            let behind = self.core.sessions.progress().into_iter().filter(|(_, applied)| *applied < version);
+            self.core.sessions.wake(behind.map(|(node, _)| node));
             sleep(SOON).await;
         }
         Ok(())
