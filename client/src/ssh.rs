@@ -93,25 +93,30 @@ pub(crate) async fn connect(to: &Destination) -> Result<Channel, Failure> {
             Ok::<_, io::Error>(TokioIo::new(stream))
         }
     });
-    flow::wide(Endpoint::from_static("http://cluster")).connect_with_connector(dial).await.map_err(|_| {
+    flow::wide(Endpoint::from_static("http://cluster")).connect_with_connector(dial).await.map_err(|error| {
         Failure::new("E0101", format!("no daemon answers at {to}"))
             .exit(Exit::Unavailable)
-            .cause("what ssh or that host said stands above")
+            .cause(root_cause(&error))
             .fix(format!("try it by hand: {} cluster status", to.by_hand()))
     })
+}
+
+fn root_cause(error: &dyn std::error::Error) -> String {
+    error.source().map_or_else(|| error.to_string(), root_cause)
 }
 
 /// One ssh. It ends when its streams are closed.
 async fn open(to: &Destination, errors: Stdio) -> io::Result<Join<ChildStdout, ChildStdin>> {
     let mut command = to.ssh();
     command.args(["-T", "--", &to.host, DIAL]);
-    let mut ssh = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(errors).spawn()?;
+    let not_started = |error: io::Error| io::Error::other(format!("could not run ssh: {error}"));
+    let mut ssh = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(errors).spawn().map_err(not_started)?;
     let missing = || io::Error::other("a stream of ssh is missing");
     let (mut output, input) = (ssh.stdout.take().ok_or_else(missing)?, ssh.stdin.take().ok_or_else(missing)?);
     let mut greeting = [0; GREETING.len()];
-    output.read_exact(&mut greeting).await?;
+    output.read_exact(&mut greeting).await.map_err(|_| io::Error::other("ssh closed the connection; its messages are above"))?;
     if greeting != GREETING {
-        return Err(io::Error::other("somebody else answers"));
+        return Err(io::Error::other("the host sent unexpected output; its shell must print nothing in a non-interactive session"));
     }
     Ok(join(output, input))
 }

@@ -12,10 +12,11 @@ pub(crate) async fn run(said: Said) -> Result<(), Failure> {
     let host = if let Said::Host(host) = said { host } else { Host::default() };
     let Host::Socket(path) = host else { return Err(Failure::usage("dial is for the socket of a daemon: -H unix:///PATH")) };
     let mut daemon = UnixStream::connect(&path).await.map_err(|error| no_daemon(&path, &error))?;
-    stdout().write_all(GREETING).await?;
-    stdout().flush().await?;
-    let (mut from, mut to) = daemon.split();
+    // Each handle of tokio's standard output writes in the background, so only writes through the same handle keep their order.
     let (mut said, mut hears) = (stdin(), stdout());
+    hears.write_all(GREETING).await?;
+    hears.flush().await?;
+    let (mut from, mut to) = daemon.split();
     tokio::select! {
         ended = copy(&mut said, &mut to) => drop(ended?),
         ended = copy(&mut from, &mut hears) => drop(ended?),
