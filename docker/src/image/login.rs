@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use cluster_image::Credentials;
+use cluster_image::{Credentials, IDENTITY_TOKEN};
 use cluster_types::DEFAULT_REGISTRY;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -51,15 +51,17 @@ impl Login {
             let text = String::from_utf8(decode(self.auth.as_ref()?)?).ok()?;
             text.split_once(':').map(|(name, password)| (name.to_owned(), password.to_owned()))
         };
-        match given(&self.username).zip(given(&self.password)).or_else(joined) {
-            None if given(&self.identitytoken).or(given(&self.registrytoken)).is_some() => Err(by_token()),
+        // After `az acr login`, the client sends a placeholder user with an empty password beside the token.
+        let token = given(&self.identitytoken).map(|token| (IDENTITY_TOKEN.to_owned(), token));
+        match token.or_else(|| given(&self.username).zip(given(&self.password))).or_else(joined) {
+            None if given(&self.registrytoken).is_some() => Err(no_bearer_tokens()),
             credentials => Ok(credentials),
         }
     }
 }
 
-pub(super) fn by_token() -> Fault {
-    Fault::refused("a registry's identity token cannot be used here: `docker login` with a name and a password or an access token")
+fn no_bearer_tokens() -> Fault {
+    Fault::refused("a registry's bearer token is not supported: run `docker login` with a password or an access token")
 }
 
 /// Asks the registry whether it lets somebody in.
@@ -102,7 +104,8 @@ mod tests {
         let read = |text| serde_json::from_str::<Login>(text).unwrap().credentials();
         let both = Ok(Some(("a".to_owned(), "b:c".to_owned())));
         assert_eq!([r#"{"Username":"a","password":"b:c","email":null}"#, r#"{"auth":"YTpiOmM="}"#].map(read), [both.clone(), both]);
-        assert_eq!((read("{}"), read(r#"{"identitytoken":"t"}"#)), (Ok(None), Err(by_token())));
+        assert_eq!((read("{}"), read(r#"{"registrytoken":"t"}"#)), (Ok(None), Err(no_bearer_tokens())));
+        assert_eq!(read(r#"{"auth":"MDo=","identitytoken":"t"}"#), Ok(Some((IDENTITY_TOKEN.to_owned(), "t".to_owned()))));
         assert_eq!(registry(&format!("https://index.{DEFAULT_REGISTRY}/v1/")), registry(""));
         assert_eq!(registry("a.example:5000"), "a.example:5000");
     }

@@ -28,7 +28,7 @@ pub use error::ImageError;
 pub use holding::{Holding, Holdings};
 pub use image::{Image, ImageConfig};
 pub use pull::{
-    BlobStream, Credentials, Logins, Mirror, Outgoing, PullProgress, PushProgress, PushStage, Pushed, StoredLogin, Survey,
+    BlobStream, Credentials, IDENTITY_TOKEN, Logins, Mirror, Outgoing, PullProgress, PushProgress, PushStage, Pushed, StoredLogin, Survey,
     helper_credentials,
 };
 pub use store::{Built, Foundation, Heir, HistoryEntry, Hold, ImageStore, Layer, Part, Removed, StoreConfig};

@@ -52,6 +52,8 @@ const UNPACKED: u64 = 4;
 
 /// Who asks: name and password.
 pub type Credentials = (String, String);
+/// The user name that marks a password as an identity token, which is an OAuth2 refresh token. Docker's credential helpers use it too.
+pub const IDENTITY_TOKEN: &str = "<token>";
 /// Provides the stored credentials for a registry, or the reason why its credential helper failed.
 pub type Logins = Arc<dyn Fn(String) -> BoxFuture<'static, Result<Option<StoredLogin>, String>> + Send + Sync>;
 

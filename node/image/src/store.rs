@@ -54,7 +54,7 @@ pub struct StoreConfig {
     /// The pause before the second attempt of a request. It doubles with each further attempt.
     pub retry_pause: Duration,
     /// How long a registry may take for an answer, and for each further 64 KiB of a download. One that is slower is given up.
-    pub patience: Duration,
+    pub stall_timeout: Duration,
     /// Bytes that builds may remember beyond what images have. A tenth of the disk when absent, and 20 GiB at most.
     pub cache: Option<u64>,
 }
@@ -67,7 +67,7 @@ impl Default for StoreConfig {
             mirrors: Vec::new(),
             certificate_dirs: Vec::new(),
             retry_pause: Duration::from_millis(250),
-            patience: Duration::from_secs(60),
+            stall_timeout: Duration::from_secs(60),
             cache: None,
         }
     }

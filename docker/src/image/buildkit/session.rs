@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster_image::Credentials;
+use cluster_image::{Credentials, IDENTITY_TOKEN};
 use cluster_types::DEFAULT_REGISTRY;
 use futures::stream::{self, BoxStream, Stream, StreamExt as _, TryStreamExt as _};
 use http::HeaderMap;
@@ -26,7 +26,6 @@ use tonic_prost::ProstCodec;
 
 use super::messages::{Data, Login, Nothing, Text};
 use crate::engine::Engine;
-use crate::image::login;
 use crate::image::upload::Pieces;
 use crate::wire::Fault;
 
@@ -135,7 +134,7 @@ impl Session {
     pub(super) async fn login(self, registry: String) -> Result<Option<Credentials>, Fault> {
         let host = if registry == DEFAULT_REGISTRY { format!("registry-1.{registry}") } else { registry };
         match self.ask::<Login>("/moby.filesync.v1.Auth/Credentials", Text { text: host }).await?.filter(|login| !login.secret.is_empty()) {
-            Some(Login { name, .. }) if name.is_empty() => Err(login::by_token()),
+            Some(Login { name, secret }) if name.is_empty() => Ok(Some((IDENTITY_TOKEN.to_owned(), secret))),
             login => Ok(login.map(|Login { name, secret }| (name, secret))),
         }
     }

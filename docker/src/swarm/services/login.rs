@@ -4,6 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use cluster_api::pb;
 use cluster_client::{Client, Failure, answer, request_id};
+use cluster_image::IDENTITY_TOKEN;
 use cluster_types::{ImageRef, Named};
 use serde_json::Value;
 
@@ -15,6 +16,7 @@ pub(super) async fn keep(client: &Client, header: &str, image: &str) -> Option<S
     let registry = image.parse::<ImageRef>().ok()?.registry;
     let read = fields::read(&given, |given| ["username", "password", "identitytoken", "registrytoken"].map(|key| given.get::<String>(key)));
     let kept = match read.ok()?.made {
+        [_, _, token, _] if !token.is_empty() => set(client, &registry, IDENTITY_TOKEN.to_owned(), token).await,
         [user, password, ..] if !password.is_empty() => set(client, &registry, user, password).await,
         all if all.concat().is_empty() => return None,
         _ => Err(Failure::usage("they have no password")),

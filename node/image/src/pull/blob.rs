@@ -64,8 +64,8 @@ impl BlobReader {
     }
 
     async fn receive(&mut self) -> Result<Option<Bytes>, Failure> {
-        let (patience, started) = (self.registry.config.patience, Instant::now());
-        let received = timeout(patience / 2, self.response.chunk()).await;
+        let (stall_timeout, started) = (self.registry.config.stall_timeout, Instant::now());
+        let received = timeout(stall_timeout / 2, self.response.chunk()).await;
         self.window.0 += started.elapsed();
         if let Ok(Ok(Some(chunk))) = &received {
             self.window.1 += chunk.len() as u64;
@@ -73,7 +73,7 @@ impl BlobReader {
         if self.window.1 >= LEAST {
             self.window = (Duration::ZERO, 0);
         }
-        if self.window.0 >= patience {
+        if self.window.0 >= stall_timeout {
             return Err(self.registry.slow().into());
         }
         received.map_err(|_| Failure::transient(self.registry.slow()))?.map_err(|error| self.registry.broken(error))

@@ -197,7 +197,7 @@ impl Push<'_> {
         let content = self.counted(blob, PushStage::Uploading, stored.size, content, move |done| notify.send_modify(|sent| *sent = done));
         let mut put = std::pin::pin!(self.registry.put(url, Body::wrap_stream(content), stored.size));
         loop {
-            let limit = self.inner.config.patience * if *sent.borrow() < stored.size { 1 } else { COMMIT };
+            let limit = self.inner.config.stall_timeout * if *sent.borrow() < stored.size { 1 } else { COMMIT };
             tokio::select! {
                 outcome = &mut put => return outcome,
                 changed = timeout(limit, progress.changed()) => if changed.is_err() {

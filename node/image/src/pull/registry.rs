@@ -186,7 +186,7 @@ impl Registry {
     /// When a later attempt gets no response, the earlier response stays the cause: a refusal must not turn into "cannot be reached".
     async fn retry<T, F: Future<Output = Result<T, Failure>>>(&self, attempt: impl Fn() -> F) -> Result<T, ImageError> {
         let started = Instant::now();
-        let mut failure = match timeout(self.config.patience, attempt()).await.map_err(|_| self.slow())? {
+        let mut failure = match timeout(self.config.stall_timeout, attempt()).await.map_err(|_| self.slow())? {
             Ok(done) => return Ok(done),
             Err(failure) => failure,
         };
@@ -320,7 +320,7 @@ impl Registry {
     }
 
     pub(super) fn slow(&self) -> ImageError {
-        self.unreachable(format!("the transfer is too slow: less than 64 KiB in {} s", self.config.patience.as_secs_f32()))
+        self.unreachable(format!("the transfer is too slow: less than 64 KiB in {} s", self.config.stall_timeout.as_secs_f32()))
     }
 
     pub(super) fn unreachable(&self, reason: String) -> ImageError {

@@ -295,7 +295,7 @@ async fn a_registry_that_drips_is_given_up() {
     let pieces = two_layers();
     for part in ["/manifests/".to_owned(), Digest::of(&pieces.blobs[2]).to_string()] {
         let server = bent(&pieces, part, |reply| Reply { drips: true, ..reply }).await;
-        let (_dir, store) = store(StoreConfig { patience: std::time::Duration::from_millis(300), ..server.config() });
+        let (_dir, store) = store(StoreConfig { stall_timeout: std::time::Duration::from_millis(300), ..server.config() });
         let error = store.pull(&server.image(":1"), None, |_| {}).await.unwrap_err();
         assert!(error.to_string().contains("the transfer is too slow"), "{error}");
     }

@@ -15,12 +15,10 @@ use crate::error::ImageError;
 use crate::pull::challenge::{self, Bearer, Challenge};
 use crate::pull::client::{authority, is_insecure};
 use crate::pull::retry::Failure;
-use crate::pull::{Credentials, StoredLogin};
+use crate::pull::{Credentials, IDENTITY_TOKEN, StoredLogin};
 
 /// The largest response of a token server, in bytes.
 const TOKEN_BYTES: u64 = 1 << 20;
-/// The user name with which a credential helper marks its secret as an OAuth2 refresh token.
-const IDENTITY_TOKEN: &str = "<token>";
 
 /// Public registries and their token servers.
 const KNOWN: [(&str, &str); 2] = [(DEFAULT_REGISTRY, "auth.docker.io"), ("registry.digitalocean.com", "api.digitalocean.com")];

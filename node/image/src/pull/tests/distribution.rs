@@ -137,8 +137,8 @@ async fn a_registry_with_users_wants_the_right_password() {
 #[tokio::test]
 async fn a_push_compresses_layers_and_continues_while_it_makes_progress() {
     let registry = Registry::start(None).await;
-    let patience = std::time::Duration::from_secs(3);
-    let (_dir, store) = store(StoreConfig { insecure: vec![registry.address.clone()], patience, ..StoreConfig::default() });
+    let stall_timeout = std::time::Duration::from_secs(3);
+    let (_dir, store) = store(StoreConfig { insecure: vec![registry.address.clone()], stall_timeout, ..StoreConfig::default() });
     let tar = Tar::new().file("text", vec![b'x'; 1 << 20]).done();
     let archive = crate::fixture::docker_archive("web", std::slice::from_ref(&tar));
     let image = store.import(std::io::Cursor::new(archive), None).await.unwrap().remove(0);
@@ -152,7 +152,7 @@ async fn a_push_compresses_layers_and_continues_while_it_makes_progress() {
                 (false, 2) => stream::iter([Err(std::io::Error::other("cut"))]).boxed(),
                 (false, _) => {
                     let chunks: Vec<_> = config.chunks(config.len() / 10).map(Bytes::copy_from_slice).collect();
-                    stream::iter(chunks).then(move |chunk| tokio::time::sleep(patience / 8).map(|()| Ok(chunk))).boxed()
+                    stream::iter(chunks).then(move |chunk| tokio::time::sleep(stall_timeout / 8).map(|()| Ok(chunk))).boxed()
                 }
             };
             std::future::ready(Ok(content)).boxed()
