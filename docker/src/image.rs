@@ -78,6 +78,15 @@ pub(crate) async fn list(engine: &Engine) -> Result<Vec<Value>, Fault> {
     Ok(Catalog::described(engine).await?.entries.iter().map(show::item).collect())
 }
 
+/// Sets `Containers` in items of the image list to the number of this host's containers that use the image.
+pub(crate) async fn count_containers(engine: &Engine, images: &mut [Value]) {
+    let Ok(plain) = engine.plain() else { return };
+    let containers = plain.list().await;
+    for image in images {
+        image["Containers"] = json!(containers.iter().filter(|container| image["Id"] == container.wish.image_id).count());
+    }
+}
+
 async fn create(engine: &Arc<Engine>, call: Call) -> Answer {
     check_platform(call.text("platform"))?;
     if call.text("fromImage").is_empty() { import::import(engine, call).await } else { pull::pull(engine, call).await }

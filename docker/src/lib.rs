@@ -4,6 +4,7 @@
 //! `cluster-plain`'s. The daemon serves it. `endpoints` has one line for each call; a folder has the calls of one noun.
 
 mod container;
+mod disk_usage;
 mod endpoints;
 mod engine;
 mod events;

@@ -1,9 +1,7 @@
-//! What a client asks of the daemon as a whole: whether it is there, what it is, and what is on its disk.
+//! What a client asks of the daemon as a whole: whether it is there, and what it is.
 
 use std::sync::Arc;
 
-use cluster_api::pb;
-use cluster_client::answer;
 use cluster_plain::{Phase, now_ns};
 use cluster_types::LogDriver;
 use http::HeaderValue;
@@ -12,7 +10,7 @@ use serde_json::{Value, json};
 use crate::endpoints::{Endpoint, endpoints};
 use crate::engine::Engine;
 use crate::wire::{Answer, Call, Fault, Version, go, reply};
-use crate::{container, events, image, swarm, volume};
+use crate::{disk_usage, events, swarm};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     HEAD "/_ping" Read => ping,
@@ -20,7 +18,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     GET "/version" Read => version,
     GET "/info" Read => info,
     GET "/events" Read => events::events,
-    GET "/system/df" Read => disk,
+    GET "/system/df" Read => disk_usage::disk_usage,
     GET "/plugins" Read => plugins,
     GET "/plugins/{name}/json" Read => plugin,
     POST "/plugins/{name}" Full => refuse_plugin,
@@ -111,21 +109,6 @@ fn abilities() -> Value {
         "IndexServerAddress": format!("https://index.{}/v1/", cluster_types::DEFAULT_REGISTRY),
         "RegistryConfig": { "InsecureRegistryCIDRs": ["127.0.0.0/8"], "IndexConfigs": {}, "Mirrors": [] },
     })
-}
-
-async fn disk(engine: &Arc<Engine>, call: Call) -> Answer {
-    let plain = engine.plain()?;
-    let parts = answer(engine.local()?.get_disk_usage(pb::GetDiskUsageRequest {})).await?.usage.unwrap_or_default().parts;
-    let part = |name: &str| parts.iter().find(|part| part.name == name).cloned().unwrap_or_default();
-    let cached = |thing: pb::DiskThing| json!({ "ID": thing.id, "Type": "regular", "Description": thing.name, "Size": thing.size, "InUse": thing.active, "Shared": false });
-    let (containers, mut images) = (plain.list().await, image::list(engine).await?);
-    for image in &mut images {
-        image["Containers"] = json!(containers.iter().filter(|container| image["Id"] == container.wish.image_id).count());
-    }
-    reply::json(&json!({
-        "LayersSize": part("Images").size, "Images": images, "Containers": container::list::items(plain, &containers, true).await,
-        "Volumes": volume::with_sizes(plain, &call).await, "BuildCache": part("Build Cache").things.into_iter().map(cached).collect::<Value>(),
-    }))
 }
 
 async fn plugins(_: &Arc<Engine>, _: Call) -> Answer {

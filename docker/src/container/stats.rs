@@ -50,7 +50,7 @@ fn sample(container: &Container, (at_ns, now): Reading, (before_ns, before): Rea
     let disk = [("read", now.read), ("write", now.written)].map(|(op, value)| json!({ "major": 0, "minor": 0, "op": op, "value": value }));
     json!({
         "id": container.id, "name": format!("/{}", container.wish.name), "read": go::time(at_ns), "preread": go::time(before_ns),
-        "cpu_stats": cpu(now), "precpu_stats": cpu(before), "pids_stats": { "current": now.processes },
+        "os_type": "linux", "cpu_stats": cpu(now), "precpu_stats": cpu(before), "pids_stats": { "current": now.processes },
         "memory_stats": { "usage": now.memory, "limit": if at_ns > 0 { limit } else { 0 }, "stats": {} },
         "networks": { "eth0": { "rx_bytes": now.received, "tx_bytes": now.sent } }, "blkio_stats": { "io_service_bytes_recursive": disk },
     })

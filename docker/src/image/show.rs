@@ -26,7 +26,11 @@ pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
         is_in_time && filters.allows_labels(&entry.labels) && dangling.is_none_or(|dangling| dangling == entry.tags.is_empty())
     });
     let items = fitting.filter_map(|entry| narrowed(entry.clone(), &patterns)).map(|entry| aged(item(&entry), call.version));
-    reply::json(&items.collect())
+    let mut items: Vec<Value> = items.collect();
+    if call.version >= Version(51) {
+        super::count_containers(engine, &mut items).await;
+    }
+    reply::json(&items.into())
 }
 
 /// An image with the names that fit one of the patterns, if any does.

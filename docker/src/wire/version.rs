@@ -15,7 +15,7 @@ impl Version {
     pub(crate) const OLDEST: Self = Self(40);
     /// Programs with a fixed old version, such as Traefik 2, ask for nothing that has changed since: they are answered as the oldest.
     const LEAST: Self = Self(24);
-    /// Clients that do not negotiate send their own. Up to this one they have added fields alone.
+    /// The newest version that a client may send without negotiating. It gets the fields that replace older ones, and the older ones too.
     const MOST: Self = Self(56);
 
     /// The version of a path, and the path without it.

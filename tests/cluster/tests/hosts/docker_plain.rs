@@ -148,3 +148,17 @@ fn a_full_disk_is_named_and_costs_nothing_that_was_there() {
     must(&lab, "docker rm -f old && docker start site && rm /var/lib/cluster/ballast && docker run --name old web true");
     writes.into_iter().for_each(|line| drop(must(&lab, line)));
 }
+
+#[test]
+fn a_client_with_a_newer_fixed_version_gets_that_versions_fields() {
+    let lab = crate::docker::alone(&["m1"]);
+    must(&lab, "docker run -d -v data:/data web && docker create web");
+    let get = |path: &str, filter: &str| {
+        must(&lab, &format!("curl -fsS --unix-socket /run/cluster/docker.sock 'http://docker{path}' | jq -c '{filter}'"))
+    };
+    let counts = "[.ImageUsage, .ContainerUsage, .VolumeUsage | [.TotalCount, .ActiveCount, (.Items | length)]]";
+    assert_eq!(get("/v1.52/system/df", counts), "[[1,1,0],[2,1,0],[1,1,0]]");
+    assert_eq!(get("/v1.56/system/df?verbose=1", counts), "[[1,1,1],[2,1,2],[1,1,1]]");
+    assert_eq!(get("/v1.50/system/df", "[.ImageUsage, (.Containers | length)]"), "[null,2]");
+    assert_eq!(["/v1.50/images/json", "/v1.51/images/json"].map(|path| get(path, ".[0].Containers")), ["-1", "2"]);
+}
