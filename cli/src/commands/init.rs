@@ -109,10 +109,15 @@ fn words_on(to: &Destination, made: &Standing) -> String {
 
 /// What the user needs next.
 pub(crate) fn words(made: &pb::InitResponse) -> String {
-    let pb::InitResponse { cluster_name, advertise_address, advertise_reason, worker_token, .. } = made;
+    let pb::InitResponse { cluster_name, advertise_address, advertise_reason, worker_token, address_pool, .. } = made;
     let reason = if advertise_reason.is_empty() { String::new() } else { format!(" ({advertise_reason})") };
+    // An older daemon does not report its pool.
+    let pool = match address_pool.as_str() {
+        "" => String::new(),
+        pool => format!("\nContainers get addresses from {pool}, so the hosts cannot reach other machines in that range."),
+    };
     [
-        format!("Cluster {cluster_name} is ready. This host is its first manager, at {advertise_address}{reason}."),
+        format!("Cluster {cluster_name} is ready. This host is its first manager, at {advertise_address}{reason}.{pool}"),
         String::new(),
         format!("Add a worker:   cluster join --token {worker_token} {advertise_address}"),
         "Add a manager:  cluster join-token manager".to_owned(),

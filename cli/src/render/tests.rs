@@ -514,9 +514,11 @@ fn init_says_what_comes_next() {
         advertise_reason: "the only address with a default route".into(),
         worker_token: "CJ1-w-7f3k".into(),
         unlock_key: String::new(),
+        address_pool: "10.84.0.0/14".into(),
     };
     insta::assert_snapshot!(init::words(&made), @"
     Cluster amber-fox is ready. This host is its first manager, at 10.0.0.1:4740 (the only address with a default route).
+    Containers get addresses from 10.84.0.0/14, so the hosts cannot reach other machines in that range.
 
     Add a worker:   cluster join --token CJ1-w-7f3k 10.0.0.1:4740
     Add a manager:  cluster join-token manager

@@ -82,6 +82,7 @@ fn response(raft: &Raft, advertise: &Advertise, node: &str) -> Result<pb::InitRe
         advertise_address: advertise.address.to_string(),
         advertise_reason: advertise.reason.clone(),
         worker_token: token.to_string(),
+        address_pool: cluster.network.pool.to_string(),
         ..pb::InitResponse::default()
     })
 }

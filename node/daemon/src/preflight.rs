@@ -61,7 +61,10 @@ pub async fn init(
     let advertise = address::choose(asked, config.listen.port(), None).map_err(DaemonError::host("finding this node's address"))?;
     tell(Checked::Passed(format!("{} ({})", advertise.address, advertise.reason)).told("address"));
     let network = pool::choose(request.network.clone().unwrap_or_default(), &pool::taken(advertise.address))?;
-    tell(Checked::Passed(format!("{} is free here", network.pool)).told("pool"));
+    tell(
+        Checked::Passed(format!("{} is free here; the hosts will not reach other machines in that range (--addr-pool)", network.pool))
+            .told("pool"),
+    );
     let port = network.data_port;
     prober::require_free_port(port).await?;
     tell(Checked::Passed(format!("{port}/udp is free")).told("data port"));
