@@ -9,6 +9,7 @@
 pub mod attachment;
 pub mod bench;
 mod conntrack;
+mod distribution;
 mod echo;
 pub mod error;
 pub mod fabric;

@@ -10,7 +10,7 @@ use rtnetlink::{LinkVeth, LinkVxlan};
 
 use crate::places::VNI;
 use crate::route_socket::RouteSocket;
-use crate::{NetworkError, namespace, nft};
+use crate::{NetworkError, distribution, namespace, nft};
 
 /// What a host lacks.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,9 +20,6 @@ pub struct Lack {
     /// A command that mends it.
     pub fix: &'static str,
 }
-
-/// Gives the kernel that Debian builds with everything.
-pub const KERNEL: &str = "apt-get install linux-image-$(dpkg --print-architecture) && reboot";
 
 /// What rules are made of, each kind once.
 const RULES: &str = "table ip cluster_needs {
@@ -43,9 +40,9 @@ const RULES: &str = "table ip cluster_needs {
 /// When there is one.
 pub async fn check() -> Result<(), Lack> {
     if matches!(Command::new("nft").arg("--version").stdout(Stdio::null()).status(), Err(error) if error.kind() == ErrorKind::NotFound) {
-        return Err(Lack { what: "the program `nft`".to_owned(), fix: "apt-get install nftables" });
+        return Err(Lack { what: "the program `nft`".to_owned(), fix: distribution::fixes().nftables });
     }
-    let kernel = |what: &str, error: NetworkError| Lack { what: format!("{what} ({error})"), fix: KERNEL };
+    let kernel = |what: &str, error: NetworkError| Lack { what: format!("{what} ({error})"), fix: distribution::fixes().kernel };
     nft::check(RULES).await.map_err(|error| kernel("nftables with address translation in its kernel", error))?;
     // In a namespace that goes with the socket.
     let inside = namespace::nameless(RouteSocket::open).await.map_err(|error| kernel("network namespaces", error))?;
