@@ -177,6 +177,12 @@ pub(crate) enum Command {
     /// End the daemon and its containers; its files stay. What the removal of a package does
     #[command(hide = true)]
     Halt,
+    /// Stop all containers if the host is shutting down; systemd runs this
+    #[command(hide = true)]
+    StopContainers {
+        /// The daemon's data directory
+        data_dir: std::path::PathBuf,
+    },
     /// The machine's end of `node add` and the like
     #[command(hide = true)]
     Setup,

@@ -79,6 +79,7 @@ fn run(arguments: Arguments) -> Result<Exit, Failure> {
         Command::Setup => runtime()?.block_on(setup::there::run())?,
         Command::Successor(successor) => runtime()?.block_on(successor.run())?,
         Command::Halt => runtime()?.block_on(setup::halt())?,
+        Command::StopContainers { data_dir } => runtime()?.block_on(setup::stop_containers(data_dir))?,
         Command::Uninstall(uninstall) => runtime()?.block_on(uninstall.run())?,
         Command::Init(init) if init.machine.is_some() => runtime()?.block_on(init.run_on())?,
         command => {
@@ -150,6 +151,7 @@ async fn talk(command: Command, client: &Client) -> Result<(), Failure> {
         | Command::Dial
         | Command::Setup
         | Command::Halt
+        | Command::StopContainers { .. }
         | Command::Successor(_)
         | Command::Uninstall(_) => Ok(()),
     }

@@ -21,6 +21,7 @@ use crate::render::error;
 
 pub(crate) use machines::{Access, Machine, Machines};
 pub(crate) use removal::halt;
+pub(crate) use service::stop_containers;
 pub(crate) use successor::{Running, SLOW_START, Successor};
 
 /// Where the program belongs.

@@ -57,6 +57,10 @@ pub(super) async fn remove(force: bool, tell: Tell<'_>) -> Result<(), Failure> {
 /// Ends the daemon and what it made in the kernel: its containers, links, rules and control groups. Its files stay.
 pub(crate) async fn halt() -> Result<(), Failure> {
     service::stop().await?;
+    if service::has_systemd() {
+        // The unit does not exist if the daemon has not run since the boot.
+        let _ = service::run("systemctl", &["stop", cluster_daemon::shutdown_unit::UNIT]).await;
+    }
     let config = service::config()?;
     if !config.data_dir.exists() {
         return Ok(());

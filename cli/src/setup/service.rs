@@ -1,6 +1,6 @@
 //! The daemon as a service of this machine: started, restarted and stopped, by systemd where it runs, else by hand.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,7 @@ pub(super) const UNIT_TEXT: &str = include_str!("../../../deploy/cluster.service
 /// What a daemon writes that nobody else keeps the words of.
 pub(super) const LOG: &str = "/var/log/cluster.log";
 /// How long a daemon may take to begin or to end.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 /// How often it is looked.
 const LOOK: Duration = Duration::from_millis(50);
 
@@ -89,7 +89,7 @@ async fn start_with(words: &[String]) -> Result<String, Failure> {
     let mut daemon = Command::new("setsid").arg(PROGRAM).args(words).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
     let begun = Instant::now();
     while process().await.is_none() {
-        if daemon.try_wait()?.is_some() || begun.elapsed() > PATIENCE {
+        if daemon.try_wait()?.is_some() || begun.elapsed() > TIMEOUT {
             return Err(last_words(Failure::new("E0204", "the daemon does not start"), &std::fs::read_to_string(LOG).unwrap_or_default()));
         }
         sleep(LOOK).await;
@@ -107,12 +107,20 @@ pub(super) async fn stop() -> Result<(), Failure> {
     let _ = kill(Pid::from_raw(pid), Signal::SIGTERM);
     let begun = Instant::now();
     while is_alive(pid) {
-        if begun.elapsed() > PATIENCE {
+        if begun.elapsed() > TIMEOUT {
             return Err(Failure::new("E0204", format!("the daemon (process {pid}) does not end")).fix(format!("end it: kill -9 {pid}")));
         }
         sleep(LOOK).await;
     }
     Ok(())
+}
+
+/// Stops the containers of a host that shuts down without its daemon. The configuration file is ignored, because an error in it may be why
+/// the daemon is not running.
+pub(crate) async fn stop_containers(data_dir: PathBuf) -> Result<(), Failure> {
+    let settings = Settings { data_dir: Some(data_dir), ..Settings::default() };
+    let config = settings.complete().map_err(|error| Failure::new("E0203", error.to_string()))?;
+    cluster_daemon::shutdown_unit::stop_containers(&config).await.map_err(|error| Failure::new("E0206", error.to_string()))
 }
 
 /// Whether a process runs: one that only waits for its parent to look does not.

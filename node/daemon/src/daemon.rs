@@ -30,7 +30,7 @@ use crate::keyring::Keyring;
 use crate::local::Local;
 use crate::lock::Freed;
 use crate::member::Member;
-use crate::{bequest, containers, docker, leave, lock, machine, metrics, readdress, renewal, shutdown, socket};
+use crate::{bequest, containers, docker, leave, lock, machine, metrics, readdress, renewal, shutdown, shutdown_unit, socket};
 
 /// What the socket answers for the managers' part while this node is none.
 fn no_manager() -> Status {
@@ -141,6 +141,7 @@ async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<Ending, D
     let _lock = lock(&config)?;
     let listener = socket::listen(&config.socket).map_err(DaemonError::host("opening the socket"))?;
     let containers = containers::open(&config).await?;
+    shutdown_unit::install(&config.data_dir);
     let keyring = Keyring::open(&config.data_dir).map_err(DaemonError::host("reading this manager's keyring"))?;
     let identities = IdentityStore::new(&config.data_dir, &keyring);
     let host = Host { config, containers, identities, keyring, control: Gate::closed(no_manager) };

@@ -46,6 +46,7 @@ mod renewal;
 mod requirements;
 mod sealing;
 mod shutdown;
+pub mod shutdown_unit;
 pub mod socket;
 mod solitude;
 mod store;

@@ -7,6 +7,7 @@ use sd_notify::NotifyState;
 
 use crate::host::Host;
 use crate::member::Member;
+use crate::shutdown_unit;
 
 /// How much more time systemd is asked for, in microseconds, and how often.
 const EXTENSION_MICROS: u32 = 60_000_000;
@@ -23,6 +24,7 @@ pub(crate) async fn shut_down(host: &Host, member: Option<Member>) {
             manager = member.manager;
         }
         host.containers.runtime.stop_for_shutdown().await;
+        shutdown_unit::mark_stopped();
         if let Some(manager) = manager {
             manager.stop(&host.control).await;
         }

@@ -23,8 +23,8 @@ const SHIMS: &str = "shims";
 const PROPERTIES: [&str; 3] = [
     "Delegate=yes",
     "TasksMax=infinity",
-    // Units stop in reverse order, so containers are still running while the daemon stops them at shutdown.
-    "Before=cluster.service",
+    // Units stop in reverse order, so containers are still running while one of these stops them at shutdown.
+    "Before=cluster.service cluster-shutdown.service",
 ];
 
 /// Whether new containers belong in the scope on this host.

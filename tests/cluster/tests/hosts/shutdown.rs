@@ -9,6 +9,12 @@ const PICKY: &str = r#"trap 'echo TERM >>/notes/$(hostname)' TERM
 trap 'echo INT >>/notes/$(hostname); for n in 1 2 3 4; do wget -qO- http://picky/cgi-bin/index.cgi; done >/notes/peers; sleep 1; echo done >>/notes/$(hostname); exit 0' INT
 httpd -p 80 -h /www; while :; do sleep 0.1; done"#;
 
+/// The daemon asks systemd whether the host is shutting down.
+fn begin_shutdown(lab: &Lab, host: &str) {
+    let stopping = "mount -t tmpfs tmpfs /usr/local/sbin && cd /usr/local/sbin && printf '#!/bin/sh\\necho stopping\\n' >systemctl && chmod +x systemctl";
+    assert_eq!(lab.shell(host, stopping).code, 0);
+}
+
 #[test]
 fn tasks_leave_the_traffic_and_get_their_stop_signal_once_and_run_again_after_the_boot() {
     let mut lab = Lab::cluster(&["m1"], &["w1"]);
@@ -22,9 +28,7 @@ fn tasks_leave_the_traffic_and_get_their_stop_signal_once_and_run_again_after_th
         ["--restart-condition", "on-failure", "--restart-delay", "100ms", "--on-node-lost", "keep", "--constraint", "node.hostname==w1"];
     lab.must("m1", &[&["service", "create", "--name", "db"][..], &once, &["web"]].concat());
 
-    // The daemon asks systemd whether the host is shutting down.
-    let stopping = "mount -t tmpfs tmpfs /usr/local/sbin && cd /usr/local/sbin && printf '#!/bin/sh\\necho stopping\\n' >systemctl && chmod +x systemctl";
-    assert_eq!(lab.shell("w1", stopping).code, 0);
+    begin_shutdown(&lab, "w1");
     lab.kill_daemon("w1", "TERM");
     assert_eq!(fs::read_to_string(notes.join("on-w1")).unwrap(), "INT\ndone\n", "{}", lab.logs());
     let peers = fs::read_to_string(notes.join("peers")).unwrap();
@@ -37,4 +41,28 @@ fn tasks_leave_the_traffic_and_get_their_stop_signal_once_and_run_again_after_th
     });
     lab.until_running("m1", "db", 1);
     lab.until_running("m1", "picky", 2);
+}
+
+#[test]
+fn the_shutdown_unit_stops_containers_only_while_the_host_shuts_down() {
+    let mut lab = Lab::cluster(&["m1"], &[]);
+    let notes = lab.folder().join("notes");
+    fs::create_dir(&notes).unwrap();
+    let mount = format!("type=bind,source={},target=/notes", notes.display());
+    let script = "trap 'echo INT >>/notes/signals; exit 0' INT; touch /notes/signals; while :; do sleep 0.1; done";
+    lab.must("m1", &["service", "create", "--name", "db", "--stop-signal", "SIGINT", "--mount", &mount, "web", "sh", "-c", script]);
+    lab.until("the signal handler is installed", || notes.join("signals").exists().then_some(()));
+    lab.kill_daemon("m1", "KILL");
+
+    lab.must("m1", &["stop-containers", "/var/lib/cluster"]);
+    assert_eq!(fs::read_to_string(notes.join("signals")).unwrap(), "");
+    begin_shutdown(&lab, "m1");
+    lab.must("m1", &["stop-containers", "/var/lib/cluster"]);
+    assert_eq!(fs::read_to_string(notes.join("signals")).unwrap(), "INT\n");
+
+    lab.power_off("m1");
+    lab.power_on("m1");
+    lab.until("the exit is explained", || {
+        lab.ask("m1", &["service", "ps", "--no-trunc", "db"]).out.contains("the host shut down").then_some(())
+    });
 }

@@ -1,0 +1,90 @@
+//! A transient systemd unit that stops the containers if the host shuts down while the daemon cannot do it: the daemon may be stopped,
+//! failing to start, or waiting for its unlock key.
+//!
+//! The unit has no process. Its stop command runs after `cluster.service` has stopped, and before the network and the containers' scope do.
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::{fs, io};
+
+use tokio::process::Command;
+
+use crate::config::DaemonConfig;
+use crate::error::DaemonError;
+use crate::{containers, daemon, machine};
+
+/// The unit's name.
+pub const UNIT: &str = "cluster-shutdown.service";
+/// Exists once the daemon has stopped the containers itself.
+const STOPPED: &str = "/run/cluster/containers-stopped";
+
+const PROPERTIES: [&str; 5] = [
+    "Type=oneshot",
+    "RemainAfterExit=yes",
+    "Before=cluster.service",
+    "After=network-online.target remote-fs.target",
+    // The containers' grace periods bound the wait.
+    "TimeoutStopSec=infinity",
+];
+
+/// Starts the unit in the background if this daemon is `cluster.service`.
+pub(crate) fn install(data_dir: &Path) {
+    // The file normally does not exist.
+    let _ = fs::remove_file(STOPPED);
+    if !fs::read_to_string("/proc/self/cgroup").is_ok_and(|cgroups| cgroups.contains("/cluster.service")) {
+        return;
+    }
+    let data_dir = data_dir.to_owned();
+    tokio::spawn(async move {
+        if let Err(error) = start(&data_dir).await {
+            tracing::warn!(%error, "could not start {UNIT}; containers get no stop signal if the host shuts down while the daemon is stopped");
+        }
+    });
+}
+
+async fn start(data_dir: &Path) -> io::Result<()> {
+    // An earlier daemon may have created it.
+    if run(Command::new("systemctl").args(["start", UNIT])).await.is_ok() {
+        return Ok(());
+    }
+    let stop = format!("ExecStop={} stop-containers {}", quote(&program()?), quote(data_dir));
+    let mut command = Command::new("systemd-run");
+    command.args(["--quiet", "--collect", "--description=Stop cluster's containers at shutdown", "--unit", UNIT]);
+    command.args(PROPERTIES.into_iter().chain([stop.as_str()]).map(|property| format!("--property={property}")));
+    run(command.arg("/bin/true")).await
+}
+
+async fn run(command: &mut Command) -> io::Result<()> {
+    let output = command.env_remove("NOTIFY_SOCKET").stdin(Stdio::null()).output().await?;
+    if output.status.success() { Ok(()) } else { Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim())) }
+}
+
+/// The path of this binary, which an upgrade may have replaced.
+fn program() -> io::Result<PathBuf> {
+    Ok(std::env::current_exe()?.to_string_lossy().trim_end_matches(" (deleted)").into())
+}
+
+/// Quotes a path as one word of a systemd command line.
+fn quote(path: &Path) -> String {
+    format!("\"{}\"", path.to_string_lossy().replace('\\', "\\\\").replace('"', "\\\"").replace('$', "$$"))
+}
+
+/// Records that the daemon has stopped the containers, so that the unit does not apply their restart policies.
+pub(crate) fn mark_stopped() {
+    if let Err(error) = fs::write(STOPPED, "") {
+        tracing::debug!(%error, "could not write {STOPPED}");
+    }
+}
+
+/// The unit's stop command. It does nothing unless the host is shutting down.
+///
+/// # Errors
+/// A daemon is still running, or the runtime cannot be opened.
+pub async fn stop_containers(config: &DaemonConfig) -> Result<(), DaemonError> {
+    if Path::new(STOPPED).exists() || !config.data_dir.exists() || !machine::is_going_down().await {
+        return Ok(());
+    }
+    let _lock = daemon::lock(config)?;
+    containers::open(config).await?.runtime.stop_for_shutdown().await;
+    Ok(())
+}
