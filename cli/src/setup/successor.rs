@@ -24,7 +24,7 @@ use crate::print;
 /// So long the caller may take to hear that all is ready.
 const LAST_WORD: Duration = Duration::from_millis(500);
 /// How long a new daemon may take to be well.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long it may take in all while it does not respond yet but keeps using the CPU, as on a slow host.
 pub(crate) const SLOW_START: Duration = Duration::from_secs(600);
 /// How long one that is not well may take to end.
@@ -138,7 +138,7 @@ impl Successor {
         let begun = Instant::now();
         let mut trouble = "it does not answer".to_owned();
         let (mut progressed, mut used) = (begun, service::cpu_ticks(self.daemon));
-        while progressed.elapsed() < PATIENCE && begun.elapsed() < SLOW_START {
+        while progressed.elapsed() < TIMEOUT && begun.elapsed() < SLOW_START {
             if !is_alive(self.daemon) {
                 return Err("it ended at once: the host's log says why".to_owned());
             }

@@ -14,7 +14,7 @@ use crate::render::age::took;
 use crate::setup::{Running, SLOW_START};
 
 /// How long a host may take to be as it was. Its own watch gives a build up before.
-const PATIENCE: Duration = SLOW_START.saturating_add(Duration::from_secs(60));
+const TIMEOUT: Duration = SLOW_START.saturating_add(Duration::from_secs(60));
 /// How often it is looked.
 const LOOK: Duration = Duration::from_millis(250);
 
@@ -48,8 +48,8 @@ impl<'a> Host<'a> {
         self.bring(build).await?;
         let brought = Instant::now();
         while !self.is_done(build, &tasks).await? {
-            if brought.elapsed() > PATIENCE {
-                let failure = Failure::new("E0504", format!("not as it was within {}", took(PATIENCE))).exit(Exit::Timeout);
+            if brought.elapsed() > TIMEOUT {
+                let failure = Failure::new("E0504", format!("not as it was within {}", took(TIMEOUT))).exit(Exit::Timeout);
                 return Err(failure.fix(format!("see why: cluster node ps {0}     and on that host: cluster status", self.name())));
             }
             tokio::time::sleep(LOOK).await;

@@ -8,7 +8,7 @@ use cluster_types::{Format, GenericPools, NodeDescription, Platform, Reservation
 use tokio::process::Command;
 
 /// How long systemd may take to say how the machine is.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What the agent tells the managers about the machine, but for what its administrator configured. Other nodes send their containers'
 /// traffic to `data_address`.
@@ -41,7 +41,7 @@ pub fn boot_id() -> String {
 /// Whether the whole machine is being shut down or restarted, as systemd says; without systemd nobody knows.
 pub async fn is_going_down() -> bool {
     let asked = Command::new("systemctl").arg("is-system-running").kill_on_drop(true).output();
-    tokio::time::timeout(PATIENCE, asked).await.is_ok_and(|answer| answer.is_ok_and(|answer| answer.stdout.trim_ascii() == b"stopping"))
+    tokio::time::timeout(TIMEOUT, asked).await.is_ok_and(|answer| answer.is_ok_and(|answer| answer.stdout.trim_ascii() == b"stopping"))
 }
 
 fn cpus() -> u64 {

@@ -12,7 +12,7 @@ use crate::image_volumes::ImageVolumes;
 use crate::registry::OwnRegistry;
 
 /// How long a registry may take. The user waits for it.
-const PATIENCE: Duration = Duration::from_secs(8);
+const TIMEOUT: Duration = Duration::from_secs(8);
 /// The timeout for finding an image's platforms. A service can do without them.
 const PLATFORMS: Duration = Duration::from_secs(5);
 
@@ -34,7 +34,7 @@ pub(crate) fn of(host: &Host) -> Option<Arc<dyn Tags>> {
 #[tonic::async_trait]
 impl Tags for HostTags {
     async fn look_up(&self, image: &ImageRef) -> Meaning {
-        let error = match within(PATIENCE, &image.registry, self.images.look_up(image)).await {
+        let error = match within(TIMEOUT, &image.registry, self.images.look_up(image)).await {
             Ok(digest) => return Meaning::Content(digest),
             Err(error) => error,
         };
@@ -48,12 +48,12 @@ impl Tags for HostTags {
     }
 
     async fn describe(&self, image: &ImageRef) -> Result<Manifest, String> {
-        let bytes = within(PATIENCE, &image.registry, self.images.describe(image)).await.map_err(|error| error.to_string())?;
+        let bytes = within(TIMEOUT, &image.registry, self.images.describe(image)).await.map_err(|error| error.to_string())?;
         Ok(self.registry.keep_manifest(bytes).await?.into())
     }
 
     async fn volumes(&self, image: &ImageRef) -> Result<Vec<String>, String> {
-        within(PATIENCE, &image.registry, self.volumes.of(&self.images, image)).await.map_err(|error| error.to_string())
+        within(TIMEOUT, &image.registry, self.volumes.of(&self.images, image)).await.map_err(|error| error.to_string())
     }
 
     async fn platforms(&self, image: &ImageRef) -> Vec<Platform> {
@@ -66,7 +66,7 @@ impl Tags for HostTags {
             Some(helper) => helper_credentials(helper, registry).await?,
             None => (login.user.clone(), String::from_utf8_lossy(login.password.bytes()).into_owned()),
         };
-        within(PATIENCE, registry, self.images.log_in(registry, credentials)).await.map_err(|error| error.to_string())
+        within(TIMEOUT, registry, self.images.log_in(registry, credentials)).await.map_err(|error| error.to_string())
     }
 }
 

@@ -15,7 +15,7 @@ use tokio::net::lookup_host;
 
 use crate::core::Core;
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Last parts of names that no public authority signs.
 const PRIVATE: [&str; 8] = ["localhost", "local", "internal", "lan", "test", "example", "invalid", "arpa"];
 const REDIRECTS: usize = 10;
@@ -110,7 +110,7 @@ async fn responder(name: &str, address: SocketAddr) -> reqwest::Result<Option<No
     });
     let client = reqwest::Client::builder().tls_certs_only([]).tls_danger_accept_invalid_certs(true).no_proxy();
     // Port 0 stands for the port of each URL.
-    let client = client.resolve(name, SocketAddr::new(address.ip(), 0)).redirect(redirects).timeout(PATIENCE).build()?;
+    let client = client.resolve(name, SocketAddr::new(address.ip(), 0)).redirect(redirects).timeout(TIMEOUT).build()?;
     let host = if name.contains(':') { format!("[{name}]") } else { name.to_owned() };
     let body = client.get(format!("http://{host}{CHALLENGE_PATH}{OWN_TOKEN}")).send().await?.chunk().await?;
     Ok(body.and_then(|body| str::from_utf8(&body).ok()?.parse().ok()))
