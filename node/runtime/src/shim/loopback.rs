@@ -10,7 +10,8 @@ pub(super) fn bring_up() -> io::Result<()> {
     let any = socket(AddressFamily::Inet, SockType::Datagram, SockFlag::SOCK_CLOEXEC, None)?;
     let flags = i16::try_from(libc::IFF_UP | libc::IFF_RUNNING).map_err(io::Error::other)?;
     let mut request = libc::ifreq { ifr_name: [0; libc::IFNAMSIZ], ifr_ifru: libc::__c_anonymous_ifr_ifru { ifru_flags: flags } };
-    request.ifr_name.iter_mut().zip(b"lo").for_each(|(to, from)| *to = from.cast_signed());
+    // `c_char` is signed on amd64 and unsigned on arm64.
+    request.ifr_name.iter_mut().zip(b"lo").for_each(|(to, from)| *to = libc::c_char::from_ne_bytes([*from]));
     // SAFETY: the request is what this call reads, and lives longer than it.
     #[expect(unsafe_code, reason = "no crate that is used here has this call")]
     let result = unsafe { libc::ioctl(any.as_raw_fd(), libc::SIOCSIFFLAGS, &raw const request) };
