@@ -10,6 +10,7 @@ mod machines;
 mod place;
 mod removal;
 mod service;
+mod startup;
 mod successor;
 pub(crate) mod there;
 
@@ -22,7 +23,8 @@ use crate::render::error;
 pub(crate) use machines::{Access, Machine, Machines};
 pub(crate) use removal::halt;
 pub(crate) use service::stop_containers;
-pub(crate) use successor::{Running, SLOW_START, Successor};
+pub(crate) use startup::SLOW_START;
+pub(crate) use successor::{Running, Successor};
 
 /// Where the program belongs.
 const PROGRAM: &str = "/usr/bin/cluster";

@@ -19,14 +19,11 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::service;
+use super::startup::Startup;
 use crate::print;
 
 /// So long the caller may take to hear that all is ready.
 const LAST_WORD: Duration = Duration::from_millis(500);
-/// How long a new daemon may take to be well.
-const TIMEOUT: Duration = Duration::from_secs(60);
-/// How long it may take in all while it does not respond yet but keeps using the CPU, as on a slow host.
-pub(crate) const SLOW_START: Duration = Duration::from_secs(600);
 /// How long one that is not well may take to end.
 const END: Duration = Duration::from_secs(10);
 /// How often it is looked.
@@ -137,8 +134,8 @@ impl Successor {
     async fn is_well(&self, program: &Path, had_session: bool) -> Result<(), String> {
         let begun = Instant::now();
         let mut trouble = "it does not answer".to_owned();
-        let (mut progressed, mut used) = (begun, service::cpu_ticks(self.daemon));
-        while progressed.elapsed() < TIMEOUT && begun.elapsed() < SLOW_START {
+        let mut startup = Startup::new(service::cpu_ticks(self.daemon));
+        while !startup.has_timed_out(begun.elapsed()) {
             if !is_alive(self.daemon) {
                 return Err("it ended at once: the host's log says why".to_owned());
             }
@@ -146,10 +143,7 @@ impl Successor {
             match self.status().await {
                 Ok(status) if runs && (status.session_open || !had_session) => return Ok(()),
                 Ok(status) if runs => trouble = format!("it finds no manager: {}", status.trouble),
-                Ok(_) | Err(_) => {
-                    let before = std::mem::replace(&mut used, service::cpu_ticks(self.daemon));
-                    progressed = if used > before { Instant::now() } else { progressed };
-                }
+                Ok(_) | Err(_) => startup.observe(begun.elapsed(), service::cpu_ticks(self.daemon)),
             }
             sleep(LOOK).await;
         }
