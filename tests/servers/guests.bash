@@ -85,17 +85,22 @@ COMMANDS
   on_client dnsmasq --conf-file=/dev/null --no-resolv --no-hosts --local=/#/ --host-record=world.test,192.0.2.80 --pid-file=
 }
 
-# start_guest N 12|13: boots a guest from a fresh disk and waits for ssh.
+# start_guest N 12|13 [amd64|arm64]: boots a guest from a fresh disk and waits for ssh.
 start_guest() {
-  local image
-  image=$("$servers/image" "$2")
+  local image qemu=(qemu-system-x86_64) console=ttyS0
+  image=$("$servers/image" "${@:2}")
+  if [ "${3:-}" = arm64 ]; then
+    need qemu-system-aarch64:qemu-system-arm
+    # This is the CPU of Graviton 2 and Ampere Altra. It also runs 32-bit programs.
+    qemu=(qemu-system-aarch64 -machine virt -cpu neoverse-n1) console=ttyAMA0
+  fi
   ln -s "$image/key" "$run/key-10.0.0.$1"
   qemu-img create -q -f qcow2 -F raw -b "$image/disk.raw" "$run/vm$1.qcow2"
   ip -n "$namespace" tuntap add "tap$1" mode tap
   ip -n "$namespace" link set "tap$1" master switch up
-  on_client qemu-system-x86_64 -name "vm$1" -accel tcg,tb-size=512 -m 2048 -nodefaults -display none \
+  on_client "${qemu[@]}" -name "vm$1" -accel tcg,tb-size=512 -m 2048 -nodefaults -display none \
     -kernel "$image/vmlinuz" -initrd "$image/initrd" \
-    -append "root=/dev/vda rw console=ttyS0 net.ifnames=0 mitigations=off cryptomgr.notests no_timer_check systemd.hostname=vm$1 \
+    -append "root=/dev/vda rw console=$console net.ifnames=0 mitigations=off cryptomgr.notests no_timer_check systemd.hostname=vm$1 \
 systemd.default_device_timeout_sec=600" \
     -drive "file=$run/vm$1.qcow2,if=virtio,cache=unsafe" -device virtio-rng-pci \
     -netdev "tap,id=net,ifname=tap$1,script=no,downscript=no" -device "virtio-net-pci,netdev=net,romfile=,mac=52:54:00:00:00:0$1" \
