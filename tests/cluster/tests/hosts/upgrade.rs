@@ -1,30 +1,29 @@
 //! Five hosts get another build while clients ask what runs on them; one that is no good stops at the first host.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::path::PathBuf;
 
 use cluster_lab::{Lab, binary, containers, traffic};
 
 const HOSTS: [&str; 5] = ["m1", "m2", "m3", "w1", "w2"];
 
-/// The same program as another file: without the names of its functions.
+/// The same program as another file: bytes after the end of an ELF file change its digest and nothing else.
 fn another_build(lab: &Lab) -> PathBuf {
-    let build = lab.folder().join("another");
-    let made = lab.shell("admin", &format!("strip -o {} {}", build.display(), binary().display()));
-    assert_eq!(made.code, 0, "{made:?}");
-    build
+    derive_build(lab, "another", "{ cat; echo next; }")
 }
 
 /// One that says its version, but looks for its socket where none can be.
 fn broken_build(lab: &Lab) -> PathBuf {
-    let (from, to) = (b"/run/cluster/api.sock", b"/proc/nowhere/ap.sock");
-    let mut program = std::fs::read(binary()).unwrap();
-    let places: Vec<usize> = program.windows(from.len()).enumerate().filter(|(_, bytes)| bytes == from).map(|(at, _)| at).collect();
-    assert!(!places.is_empty());
-    places.into_iter().for_each(|at| program[at..at + to.len()].copy_from_slice(to));
-    let build = lab.folder().join("broken");
-    std::fs::write(&build, program).unwrap();
+    let build = derive_build(lab, "broken", "LC_ALL=C sed 's|/run/cluster/api.sock|/proc/nowhere/ap.sock|g'");
+    assert_eq!(lab.shell("admin", &format!("grep -qF /proc/nowhere/ap.sock {}", build.display())).code, 0);
+    build
+}
+
+/// Passes the binary through a shell command. Its symbols are left out, because they would double the time of each transfer.
+fn derive_build(lab: &Lab, name: &str, filter: &str) -> PathBuf {
+    let build = lab.folder().join(name);
+    let (from, to) = (binary().display().to_string(), build.display());
+    let made = lab.shell("admin", &format!("strip -o {to}.stripped {from} && {filter} <{to}.stripped >{to} && rm {to}.stripped"));
+    assert_eq!(made.code, 0, "{made:?}");
     build
 }
 
