@@ -57,3 +57,17 @@ fn a_leader_without_a_quorum_stops_sending_traffic_to_dead_hosts() {
     lab.power_on(followers[0]);
     lab.until("the cluster takes changes again", || (lab.ask(&leader, &["service", "rm", "web"]).code == 0).then_some(()));
 }
+
+#[test]
+fn a_join_outlasts_a_manager_that_misses_its_first_attempt() {
+    let mut lab = Lab::boot(&["m1", "w1"]);
+    ["m1", "w1"].into_iter().for_each(|host| lab.start(host));
+    lab.form(&["m1"], &[]);
+    let token = lab.must("m1", &["join-token", "worker", "-q"]).out;
+    let join = format!("{} join --token {} {}:4740", cluster_lab::binary().display(), token.trim(), lab.ip("m1"));
+    // The first attempt has a timeout of 10 s.
+    lab.while_stalled("m1", |lab| drop(lab.shell("w1", &format!("({join}; echo exit $?) >/run/join 2>&1 </dev/null & sleep 13"))));
+    let output = lab.until("the join has ended", || Some(lab.shell("w1", "cat /run/join").out).filter(|output| output.contains("exit ")));
+    assert!(output.ends_with("exit 0\n"), "{output}");
+    lab.until("the node is ready", || (status(&lab, "w1") == "Ready").then_some(()));
+}

@@ -1,6 +1,7 @@
 //! A host that shuts down takes its tasks out of the traffic, and then stops each container with its own signal.
 
 use std::fs;
+use std::path::PathBuf;
 
 use cluster_lab::Lab;
 
@@ -13,6 +14,17 @@ httpd -p 80 -h /www; while :; do sleep 0.1; done"#;
 fn begin_shutdown(lab: &Lab, host: &str) {
     let stopping = "mount -t tmpfs tmpfs /usr/local/sbin && cd /usr/local/sbin && printf '#!/bin/sh\\necho stopping\\n' >systemctl && chmod +x systemctl";
     assert_eq!(lab.shell(host, stopping).code, 0);
+}
+
+/// Creates the service `db` on a host, and returns the file in which it records its stop signal.
+fn create_database(lab: &Lab, host: &str) -> PathBuf {
+    let (notes, constraint) = (lab.folder().join("notes"), format!("node.hostname=={host}"));
+    assert!(fs::create_dir(&notes).is_ok());
+    let mount = format!("type=bind,source={},target=/notes", notes.display());
+    let script = "trap 'echo INT >>/notes/signals; exit 0' INT; touch /notes/signals; while :; do sleep 0.1; done";
+    let options = ["--name", "db", "--stop-signal", "SIGINT", "--mount", &mount, "--constraint", &constraint];
+    lab.must("m1", &[&["service", "create"][..], &options, &["web", "sh", "-c", script]].concat());
+    lab.until("the signal handler is installed", || Some(notes.join("signals")).filter(|signals| signals.exists()))
 }
 
 #[test]
@@ -46,23 +58,34 @@ fn tasks_leave_the_traffic_and_get_their_stop_signal_once_and_run_again_after_th
 #[test]
 fn the_shutdown_unit_stops_containers_only_while_the_host_shuts_down() {
     let mut lab = Lab::cluster(&["m1"], &[]);
-    let notes = lab.folder().join("notes");
-    fs::create_dir(&notes).unwrap();
-    let mount = format!("type=bind,source={},target=/notes", notes.display());
-    let script = "trap 'echo INT >>/notes/signals; exit 0' INT; touch /notes/signals; while :; do sleep 0.1; done";
-    lab.must("m1", &["service", "create", "--name", "db", "--stop-signal", "SIGINT", "--mount", &mount, "web", "sh", "-c", script]);
-    lab.until("the signal handler is installed", || notes.join("signals").exists().then_some(()));
+    let signals = create_database(&lab, "m1");
     lab.kill_daemon("m1", "KILL");
 
     lab.must("m1", &["stop-containers", "/var/lib/cluster"]);
-    assert_eq!(fs::read_to_string(notes.join("signals")).unwrap(), "");
+    assert_eq!(fs::read_to_string(&signals).unwrap(), "");
     begin_shutdown(&lab, "m1");
     lab.must("m1", &["stop-containers", "/var/lib/cluster"]);
-    assert_eq!(fs::read_to_string(notes.join("signals")).unwrap(), "INT\n");
+    assert_eq!(fs::read_to_string(&signals).unwrap(), "INT\n");
 
     lab.power_off("m1");
     lab.power_on("m1");
     lab.until("the exit is explained", || {
         lab.ask("m1", &["service", "ps", "--no-trunc", "db"]).out.contains("the host shut down").then_some(())
     });
+}
+
+#[test]
+fn a_host_with_a_full_disk_checks_its_network_and_shuts_down_in_order() {
+    let mut lab = Lab::boot(&["m1", "w1"]);
+    assert_eq!(lab.shell("w1", "mount -t tmpfs -o size=64m tmpfs /var/lib/cluster").code, 0);
+    ["m1", "w1"].into_iter().for_each(|host| lab.start(host));
+    lab.form(&["m1"], &["w1"]);
+    lab.import("m1");
+    let signals = create_database(&lab, "w1");
+    lab.shell("w1", "dd if=/dev/zero of=/var/lib/cluster/ballast bs=4k; iptables -P FORWARD DROP");
+    lab.until("the firewall is repaired", || lab.shell("w1", "iptables -S FORWARD").out.contains("CLUSTER-").then_some(()));
+    lab.until("the checks pass", || (lab.ask("m1", &["doctor", "w1"]).code == 0).then_some(()));
+    begin_shutdown(&lab, "w1");
+    lab.kill_daemon("w1", "TERM");
+    assert_eq!(fs::read_to_string(signals).unwrap(), "INT\n", "{}", lab.logs());
 }
