@@ -79,7 +79,7 @@ pub(crate) async fn join(host: &Host, request: &pb::JoinRequest, tell: Tell<'_>)
 pub(crate) async fn check(config: &DaemonConfig, request: &pb::JoinRequest, tell: Tell<'_>) -> Result<Entrance, DaemonError> {
     let token = token(request)?;
     let manager = address::resolve(&request.address, cluster_api::DEFAULT_PORT).map_err(DaemonError::host("the manager's address"))?;
-    let channel = tls::connect_pinned(&manager.to_string(), token.ca_digest).map_err(DaemonError::host("the manager's address"))?;
+    let channel = tls::connect_to_join(&manager.to_string(), token.ca_digest).map_err(DaemonError::host("the manager's address"))?;
     check_manager(&channel, &manager.to_string(), &token, tell).await?;
     let asked = Some(request.advertise_address.as_str()).filter(|asked| !asked.is_empty()).or(config.advertise.as_deref());
     let advertise =
@@ -108,7 +108,7 @@ pub(crate) async fn follow(host: &Host, slot: &mut Option<Member>, request: &pb:
     let found = slot.as_ref().zip(token.as_ref()).filter(|(member, token)| same(member, token));
     let (member, token) = found.ok_or(DaemonError::AlreadyMember)?;
     let manager = address::resolve(&request.address, cluster_api::DEFAULT_PORT).map_err(DaemonError::host("the manager's address"))?;
-    let channel = tls::connect_pinned(&manager.to_string(), token.ca_digest).map_err(DaemonError::host("the manager's address"))?;
+    let channel = tls::connect_to_join(&manager.to_string(), token.ca_digest).map_err(DaemonError::host("the manager's address"))?;
     check_manager(&channel, &manager.to_string(), token, tell).await?;
     let identity = StoredIdentity { managers: vec![manager.to_string()], ..member.identity.clone() };
     host.identities.save(&identity).map_err(DaemonError::host("keeping the manager's address"))?;

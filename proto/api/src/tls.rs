@@ -28,11 +28,22 @@ use crate::identity::{Credentials, Identity, InvalidCredentials, MANAGER_NAME, d
 pub use nodes::{between_nodes, registry_config};
 use present::PresentManager;
 
-/// From the first SYN to the end of the handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// HTTP/2 pings on a connection, so that a half-open one is found (failures C6).
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
-const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// How long a channel waits for a silent manager.
+#[derive(Debug, Clone, Copy)]
+struct Timeouts {
+    /// From the first SYN to the end of the handshake.
+    connect: Duration,
+    /// For the response to a ping.
+    keepalive: Duration,
+}
+
+/// These are short, because the caller usually has other managers to try.
+const FAILOVER: Timeouts = Timeouts { connect: Duration::from_secs(3), keepalive: Duration::from_secs(4) };
+/// A joining node knows only one manager, which may be overloaded.
+const JOIN: Timeouts = Timeouts { connect: Duration::from_secs(60), keepalive: Duration::from_secs(60) };
 
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
@@ -93,7 +104,7 @@ fn with_h2(mut config: ClientConfig) -> ClientConfig {
 /// # Errors
 /// When the address is none, or the credentials cannot be used.
 pub fn connect(address: &str, credentials: &Credentials) -> Result<Channel, InvalidCredentials> {
-    channel(address, client_config(credentials)?)
+    channel(address, client_config(credentials)?, FAILOVER)
 }
 
 /// A channel for a node that has no certificate yet: it insists on a cluster whose root certificate has the digest of its join token.
@@ -101,27 +112,43 @@ pub fn connect(address: &str, credentials: &Credentials) -> Result<Channel, Inva
 /// # Errors
 /// When the address is none.
 pub fn connect_pinned(address: &str, root_digest: [u8; 32]) -> Result<Channel, InvalidCredentials> {
+    channel(address, pinned_config(root_digest)?, FAILOVER)
+}
+
+/// Like [`connect_pinned`], but waits for a slow manager.
+///
+/// # Errors
+/// The address is invalid.
+pub fn connect_to_join(address: &str, root_digest: [u8; 32]) -> Result<Channel, InvalidCredentials> {
+    channel(address, pinned_config(root_digest)?, JOIN)
+}
+
+fn pinned_config(root_digest: [u8; 32]) -> Result<ClientConfig, InvalidCredentials> {
     let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| InvalidCredentials(error.to_string()))?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(PinnedRoot { digest: root_digest, provider: provider() }))
         .with_no_client_auth();
-    channel(address, with_h2(config))
+    Ok(with_h2(config))
 }
 
-fn channel(address: &str, config: ClientConfig) -> Result<Channel, InvalidCredentials> {
+fn channel(address: &str, config: ClientConfig, timeouts: Timeouts) -> Result<Channel, InvalidCredentials> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|_| InvalidCredentials(format!("`{address}` is no address: HOST:PORT is expected")))?
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
-        .keep_alive_timeout(KEEPALIVE_TIMEOUT)
+        .keep_alive_timeout(timeouts.keepalive)
         .keep_alive_while_idle(false);
     let endpoint = flow::wide(endpoint);
     let connector = TlsConnector::from(Arc::new(config));
-    Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: Uri| open(connector.clone(), uri))))
+    Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: Uri| open(connector.clone(), uri, timeouts.connect))))
 }
 
-async fn open(connector: TlsConnector, uri: Uri) -> std::io::Result<TokioIo<tokio_rustls::client::TlsStream<TcpStream>>> {
+async fn open(
+    connector: TlsConnector,
+    uri: Uri,
+    timeout: Duration,
+) -> std::io::Result<TokioIo<tokio_rustls::client::TlsStream<TcpStream>>> {
     let invalid = |what: &str| std::io::Error::new(std::io::ErrorKind::InvalidInput, what.to_owned());
     let authority = uri.authority().ok_or_else(|| invalid("no host in the address"))?.to_string();
     let name = ServerName::try_from(MANAGER_NAME).map_err(|_| invalid("the manager's name"))?;
@@ -130,8 +157,8 @@ async fn open(connector: TlsConnector, uri: Uri) -> std::io::Result<TokioIo<toki
         stream.set_nodelay(true)?;
         connector.connect(name, stream).await
     };
-    let stream = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await.map_err(|_| {
-        std::io::Error::new(std::io::ErrorKind::TimedOut, format!("no answer from {authority} within {} s", CONNECT_TIMEOUT.as_secs()))
+    let stream = tokio::time::timeout(timeout, connecting).await.map_err(|_| {
+        std::io::Error::new(std::io::ErrorKind::TimedOut, format!("no answer from {authority} within {} s", timeout.as_secs()))
     })?;
     stream.map(TokioIo::new)
 }
