@@ -318,7 +318,7 @@ async fn layers_have_the_files_that_those_of_docker_have() {
     };
     let builder = Builder { images, shim, tag: format!("g{}", std::process::id()), turns: Turns::default() };
     let cases: Vec<Value> =
-        include_str!("../../../dockerfile/tests/golden.jsonl").lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        include_str!("../../../proto/dockerfile/tests/golden.jsonl").lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let (mut wrong, mut same) = (Vec::new(), 0);
     for case in &cases {
         let name = case["name"].as_str().unwrap();

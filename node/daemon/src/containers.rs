@@ -7,9 +7,9 @@ use cluster_agent::{DataPath, NoDataPath, NoStore, Store};
 use cluster_build::{Builder, Turns};
 use cluster_image::{ImageStore, StoreConfig};
 use cluster_network::{HostNetwork, NetworkConfig};
-use cluster_plain::{Plain, PlainConfig};
 use cluster_router::Routers;
 use cluster_runtime::{EmbeddedConfig, EmbeddedRuntime, FakeRuntime, LogLimits, Runtime, ShimCommand};
+use cluster_standalone::{Plain, PlainConfig};
 
 use crate::config::{CERTIFICATE_DIRS, DaemonConfig, RuntimeKind};
 use crate::data_path::HostDataPath;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_api::DEFAULT_SOCKET;
 use cluster_client::{Client, Target};
-use cluster_docker::{Commit, Engine};
+use cluster_docker_api::{Commit, Engine};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::error::DaemonError;

@@ -1,6 +1,6 @@
 //! Who gets to docker's API: the operator at its socket, containers at theirs, and others over TLS where that is switched on.
 //!
-//! What is said there is `cluster-docker`'s. Which container gets which socket is the runtime's.
+//! What is said there is `cluster-docker-api`'s. Which container gets which socket is the runtime's.
 
 mod authority;
 mod clients;
@@ -13,7 +13,7 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::sync::Arc;
 
-use cluster_docker::{Access, Engine, serve};
+use cluster_docker_api::{Access, Engine, serve};
 use cluster_runtime::DockerSockets;
 use futures::future::OptionFuture;
 use tokio::net::{TcpListener, UnixListener};

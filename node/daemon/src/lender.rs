@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use cluster_api::pb::dispatcher_client::DispatcherClient;
 use cluster_api::{ApiError, Credentials, Kind, pb};
-use cluster_plain::{Lender, PlainError};
+use cluster_standalone::{Lender, PlainError};
 use cluster_types::{LentNames, NetworkId};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;

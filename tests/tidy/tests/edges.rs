@@ -38,18 +38,18 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "cluster-registry",
             "cluster-router",
             "cluster-runtime",
-            "cluster-plain",
+            "cluster-standalone",
             "cluster-client",
-            "cluster-docker",
+            "cluster-docker-api",
             "cluster-agent",
         ],
     ),
     ("cluster-build", &["cluster-types", "cluster-dockerfile", "cluster-image", "cluster-runtime"]),
     // Containers of no service: no manager hears of them.
-    ("cluster-plain", &["cluster-types", "cluster-image", "cluster-network", "cluster-runtime"]),
+    ("cluster-standalone", &["cluster-types", "cluster-image", "cluster-network", "cluster-runtime"]),
     // A front end that the daemon serves. It reaches the cluster as any client does, and the host's images and builder directly.
     (
-        "cluster-docker",
+        "cluster-docker-api",
         &[
             "cluster-types",
             "cluster-api",
@@ -57,7 +57,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "cluster-build",
             "cluster-dockerfile",
             "cluster-image",
-            "cluster-plain",
+            "cluster-standalone",
             "cluster-runtime",
         ],
     ),

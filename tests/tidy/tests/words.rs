@@ -2,7 +2,7 @@
 
 use cluster_tidy::{files, root, sources};
 
-const PURE_FOLDERS: [&str; 5] = ["proto/types/", "manager/state/", "manager/decide/", "node/task/", "compose/"];
+const PURE_FOLDERS: [&str; 5] = ["proto/types/", "manager/state/", "manager/decide/", "node/task/", "proto/compose/"];
 
 /// What a decision may not reach, with what to do instead.
 const IMPURE: &[(&str, &str)] = &[

@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use cluster_docker::{Access, Engine, Room, refusal, serve_connection};
+use cluster_docker_api::{Access, Engine, Room, refusal, serve_connection};
 use cluster_types::Timestamp;
 use http::StatusCode;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -129,7 +129,11 @@ impl Port {
     }
 
     /// The handshake, and a seat for who is in the list. Others of this authority are told why there is none.
-    async fn greet(&self, acceptor: TlsAcceptor, stream: TcpStream) -> io::Result<(TlsStream<TcpStream>, String, cluster_docker::Seat)> {
+    async fn greet(
+        &self,
+        acceptor: TlsAcceptor,
+        stream: TcpStream,
+    ) -> io::Result<(TlsStream<TcpStream>, String, cluster_docker_api::Seat)> {
         let mut stream = acceptor.accept(stream).await?;
         let digest = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).map(authority::digest).unwrap_or_default();
         let access = self.welcome.borrow().get(&digest).map(|client| if client.read_only { Access::Read } else { Access::Full });

@@ -1,0 +1,150 @@
+//! The files of a container: `docker cp`, `export` and `diff`. A tar passes through piece by piece.
+
+use std::io;
+use std::os::fd::AsRawFd as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use cluster_runtime::Execution;
+use cluster_runtime::archive::{self, Copy, Stat};
+use cluster_standalone::{Container, Plain};
+use futures::{FutureExt as _, StreamExt as _};
+use http::{HeaderValue, StatusCode};
+use serde_json::{Value, json};
+use tokio::io::AsyncReadExt as _;
+use tokio_util::io::{ReaderStream, StreamReader};
+
+use super::named;
+use crate::engine::Engine;
+use crate::wire::{Answer, Call, Fault, go, reply};
+
+const TAR: &str = "application/x-tar";
+const CHUNK: usize = 256 << 10;
+/// The kernel's bits of a mode, and Go's for the same: the kinds, then setuid, setgid and sticky.
+const KINDS: [(u32, u32); 6] = [
+    (0o040_000, 1 << 31),
+    (0o120_000, 1 << 27),
+    (0o060_000, 1 << 26),
+    (0o020_000, 1 << 26 | 1 << 21),
+    (0o010_000, 1 << 25),
+    (0o140_000, 1 << 24),
+];
+const RIGHTS: [(u32, u32); 3] = [(0o4000, 1 << 23), (0o2000, 1 << 22), (0o1000, 1 << 20)];
+
+pub(super) async fn stat(engine: &Arc<Engine>, call: Call) -> Answer {
+    let (plain, container) = named(engine, &call).await?;
+    described(reply::empty(StatusCode::OK), &call, &look(plain, &container, &call).await?)
+}
+
+pub(super) async fn get(engine: &Arc<Engine>, call: Call) -> Answer {
+    let (plain, container) = named(engine, &call).await?;
+    let stat = look(plain, &container, &call).await?;
+    // The `docker` command puts the name that is wanted in the place of the dot.
+    let name = Some(name(call.text("path"))).filter(|name| *name != ".").unwrap_or("./");
+    let copy = Copy::Out { path: path(&call)?, name: name.into(), follow: false };
+    let Execution { output, errors, ended, .. } = plain.copy(&container, copy).await?;
+    let end = outcome(errors, ended).map(|outcome| outcome.map(|()| Default::default()).map_err(|fault| io::Error::other(fault.message)));
+    plain.tell(&container, "archive-path", &[]);
+    described(reply::stream(TAR, ReaderStream::with_capacity(output, CHUNK).chain(end.into_stream())), &call, &stat)
+}
+
+pub(super) async fn put(engine: &Arc<Engine>, mut call: Call) -> Answer {
+    let (plain, container) = named(engine, &call).await?;
+    let stat = look(plain, &container, &call).await?;
+    if stat.target.is_none() && mode(stat.mode) >> 31 == 0 {
+        return Err(Fault::bad("extraction point is not a directory"));
+    }
+    let Execution { mut input, errors, ended, .. } = plain.copy(&container, Copy::Whole { path: path(&call)? }).await?;
+    let mut tar = StreamReader::new(call.body());
+    // Who unpacks says what was wrong with it, also when it came only in part.
+    drop(tokio::io::copy_buf(&mut tar, &mut input).await);
+    drop((input, tokio::io::copy_buf(&mut tar, &mut tokio::io::sink()).await));
+    outcome(errors, ended).await?;
+    plain.tell(&container, "extract-to-dir", &[]);
+    reply::empty(StatusCode::OK)
+}
+
+pub(super) async fn export(engine: &Arc<Engine>, call: Call) -> Answer {
+    let (plain, container) = named(engine, &call).await?;
+    let (files, (reader, writer)) = (plain.runtime().files(container.task).map_err(Fault::failed)?, io::pipe().map_err(Fault::failed)?);
+    let reader = tokio::net::unix::pipe::Receiver::from_owned_fd(reader.into()).map_err(Fault::failed)?;
+    let pack = move || {
+        archive::pack_folder(Path::new(&format!("/proc/self/fd/{}", files.as_raw_fd())), false, io::BufWriter::with_capacity(CHUNK, writer))
+    };
+    let end = tokio::task::spawn_blocking(pack).map(|packed| packed?.map(|()| Default::default()));
+    plain.tell(&container, "export", &[]);
+    reply::stream(TAR, ReaderStream::with_capacity(reader, CHUNK).chain(end.into_stream()))
+}
+
+pub(super) async fn changes(engine: &Arc<Engine>, call: Call) -> Answer {
+    let (plain, container) = named(engine, &call).await?;
+    let (record, written) = (plain.runtime().record(container.task).map_err(Fault::failed)?, plain.runtime().written(container.task));
+    let changes = tokio::task::spawn_blocking(move || cluster_runtime::changes::changes(&record, &written)).await.map_err(Fault::failed)?;
+    let change = |(path, kind): (PathBuf, _)| json!({ "Path": path.to_string_lossy(), "Kind": kind as u8 });
+    reply::json(&changes.map_err(Fault::failed)?.into_iter().map(change).collect())
+}
+
+fn path(call: &Call) -> Result<PathBuf, Fault> {
+    Some(call.text("path"))
+        .filter(|path| !path.is_empty())
+        .map(|path| Path::new("/").join(path))
+        .ok_or_else(|| Fault::bad("bad parameter: path cannot be empty"))
+}
+
+/// What the tar calls it. `FOLDER/.` is what is in the folder.
+fn name(path: &str) -> &str {
+    path.trim_end_matches('/').rsplit('/').next().filter(|name| !["", ".."].contains(name)).unwrap_or(".")
+}
+
+async fn look(plain: &Plain, container: &Container, call: &Call) -> Result<Stat, Fault> {
+    let Execution { mut output, errors, ended, .. } = plain.copy(container, Copy::Stat { path: path(call)? }).await?;
+    let mut said = Vec::new();
+    output.read_to_end(&mut said).await.map_err(Fault::failed)?;
+    match outcome(errors, ended).await {
+        Ok(()) => serde_json::from_slice(&said).map_err(Fault::failed),
+        Err(fault) if fault.message.starts_with("No such file") => {
+            Err(Fault::missing(format!("Could not find the file {} in container {}", call.text("path"), call.object)))
+        }
+        Err(fault) => Err(fault),
+    }
+}
+
+/// How a copy has ended, in its own words.
+async fn outcome(
+    mut errors: impl tokio::io::AsyncRead + Unpin,
+    ended: impl Future<Output = Result<i32, cluster_runtime::RuntimeError>>,
+) -> Result<(), Fault> {
+    let mut said = String::new();
+    drop(errors.read_to_string(&mut said).await);
+    if ended.await.map_err(Fault::failed)? == 0 { Ok(()) } else { Err(Fault::failed(said.trim())) }
+}
+
+fn described(answer: Answer, call: &Call, stat: &Stat) -> Answer {
+    let (seconds, ns) = (u64::try_from(stat.modified.0).unwrap_or_default(), u64::try_from(stat.modified.1).unwrap_or_default());
+    let shown: Value = json!({
+        "name": name(call.text("path")), "size": stat.size, "mode": mode(stat.mode), "mtime": go::time(seconds.saturating_mul(1_000_000_000).saturating_add(ns)),
+        "linkTarget": stat.target.as_deref().map(Path::to_string_lossy).unwrap_or_default(),
+    });
+    let mut reply = answer?;
+    let header = HeaderValue::try_from(BASE64_STANDARD.encode(shown.to_string())).map_err(Fault::failed)?;
+    reply.headers_mut().insert("x-docker-container-path-stat", header);
+    Ok(reply)
+}
+
+fn mode(mode: u32) -> u32 {
+    let kind = KINDS.into_iter().filter(|(kind, _)| mode & 0o170_000 == *kind);
+    kind.chain(RIGHTS.into_iter().filter(|(bit, _)| mode & bit != 0)).fold(mode & 0o777, |all, (_, bits)| all | bits)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn modes_and_names_are_gos() {
+        assert_eq!([0o100_644, 0o041_777, 0o120_777].map(mode), [0o644, 1 << 31 | 1 << 20 | 0o777, 1 << 27 | 0o777]);
+        assert_eq!(["/etc/passwd", "/etc/", "/etc/.", "/"].map(name), ["passwd", "etc", ".", "."]);
+    }
+}

@@ -1,0 +1,140 @@
+//! Makes a container, and changes its limits: finds what a request names, and lets `wish` read the rest.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use cluster_api::pb;
+use cluster_client::outcome;
+use cluster_standalone::{BRIDGE, Endpoint, Image, Plain, Wish};
+use cluster_types::{ImageRef, Mount, MountKind, NetworkMode};
+use http::StatusCode;
+use serde_json::{Map, Value, json};
+
+use super::named;
+use super::wish::{self, Asked, Host, Resources};
+use crate::engine::Engine;
+use crate::network::endpoint;
+use crate::wire::{Answer, Call, Fault, go, reply};
+
+pub(super) async fn create(engine: &Arc<Engine>, mut call: Call) -> Answer {
+    let (plain, body) = (engine.plain()?, Value::Object(call.json().await?));
+    let image = image(engine, go::field(&body, "Image").as_str().unwrap_or_default(), call.text("platform")).await?;
+    let Asked { mut wish, host, mut warnings } = wish::read(&body, call.text("name"), &image)?;
+    // The `docker` command takes any 404 for a missing image.
+    let not_of_image = |fault: Fault| if fault.status == StatusCode::NOT_FOUND { Fault::bad(fault.message) } else { fault };
+    connect(engine, &body, &host, &mut wish).await.map_err(not_of_image)?;
+    mount_others(plain, &host, &mut wish).await.map_err(not_of_image)?;
+    wish::add_anonymous(&mut wish)?;
+    find_sources(&host, &wish)?;
+    let settings = places(&body).as_object().into_iter().flat_map(Map::values).chain([&body]);
+    warnings.extend(settings.flat_map(endpoint::unheeded).map(|key| format!("{key} has no effect here.")));
+    if wish.spec.network != NetworkMode::Default && !std::mem::take(&mut wish.ports).is_empty() {
+        warnings.push(format!("Published ports are discarded when using {} network mode", host.network_mode));
+    }
+    reply::created(&json!({ "Id": plain.create(wish).await?.id, "Warnings": warnings }))
+}
+
+pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> Answer {
+    let (plain, container) = named(engine, &call).await?;
+    let mut body: Map<String, Value> = call.json().await?;
+    body.retain(|key, value| go::is_set(if key == "RestartPolicy" { &value["Name"] } else { value }));
+    let body = Value::Object(body);
+    let (resources, warnings) = (go::read::<Resources>(&body)?, wish::unheeded(&body)?);
+    let change = |wish: &mut Wish| {
+        wish.given["HostConfig"] = go::overlaid(wish.given["HostConfig"].take(), &body);
+        resources.apply(wish).map_err(|fault| fault.message)
+    };
+    plain.update(&container, change).await?;
+    reply::json(&json!({ "Warnings": warnings }))
+}
+
+/// What a name means in the cluster now, brought here. While no manager answers, what it means on this host.
+async fn image(engine: &Engine, reference: &str, platform: &str) -> Result<Image, Fault> {
+    if reference.is_empty() {
+        return Err(Fault::bad("config cannot be empty in order to create a container"));
+    }
+    if !platform.is_empty() && platform.split('/').take(2).ne(["linux", crate::system::ARCHITECTURE]) && platform != "linux" {
+        return Err(Fault::bad(format!("this host runs linux/{}, and no image for {platform}", crate::system::ARCHITECTURE)));
+    }
+    let current = outcome(engine.local()?.inspect_image(pb::InspectImageRequest { reference: reference.to_owned() })).await;
+    let digest = current.ok().and_then(|current| current.image).map(|image| image.digest);
+    let name = reference.parse::<ImageRef>().map_or(reference.to_owned(), |name| name.familiar());
+    engine.plain()?.image(digest.as_deref().unwrap_or(reference)).ok_or_else(|| Fault::missing(format!("No such image: {name}")))
+}
+
+/// What a request says of each of its networks.
+fn places(body: &Value) -> &Value {
+    go::field(go::field(body, "NetworkingConfig"), "EndpointsConfig")
+}
+
+async fn connect(engine: &Engine, body: &Value, host: &Host, wish: &mut Wish) -> Result<(), Fault> {
+    let mode = if wish.given["Config"]["NetworkDisabled"] == true { "none" } else { host.network_mode.as_str() };
+    wish.spec.network = match (mode, mode.strip_prefix("container:")) {
+        ("host", _) => NetworkMode::Host,
+        ("none", _) => NetworkMode::None,
+        (_, Some(other)) => {
+            let other = engine.plain()?.find(other).await?;
+            wish.spec.container.hostname.clone_from(&other.wish.spec.container.hostname);
+            // Those that have no namespace of ours have nothing to share.
+            if other.wish.spec.network == NetworkMode::Default {
+                NetworkMode::Service(other.id.clone())
+            } else {
+                other.wish.spec.network.clone()
+            }
+        }
+        (_, None) => {
+            wish.endpoints = endpoints(engine, places(body), host).await?;
+            NetworkMode::Default
+        }
+    };
+    Ok(())
+}
+
+/// That of its mode comes first. Without a mode it is in the bridge, unless it names others.
+async fn endpoints(engine: &Engine, given: &Value, host: &Host) -> Result<Vec<Endpoint>, Fault> {
+    let mut all = Vec::new();
+    for (reference, settings) in given.as_object().into_iter().flatten() {
+        all.push(endpoint::read(engine, reference, settings).await?);
+    }
+    let is_usual = ["", "default"].contains(&host.network_mode.as_str());
+    let first = endpoint::read(engine, if is_usual { BRIDGE } else { &host.network_mode }, &Value::Null).await?;
+    if all.is_empty() || !is_usual && all.iter().all(|endpoint| endpoint.name != first.name) {
+        all.push(first.clone());
+    }
+    all.sort_by_key(|endpoint| endpoint.name != first.name);
+    all.iter_mut().take(1).for_each(|endpoint| endpoint.links.extend(host.links.iter().cloned()));
+    Ok(all)
+}
+
+/// `--volumes-from NAME[:ro]`.
+async fn mount_others(plain: &Plain, host: &Host, wish: &mut Wish) -> Result<(), Fault> {
+    for text in &host.volumes_from {
+        let (name, mode) = text.split_once(':').unwrap_or((text, ""));
+        let (other, mounts) = (plain.find(name).await?, &mut wish.spec.container.mounts);
+        for mount in other.wish.spec.container.mounts.iter().filter(|mount| !matches!(mount.kind, MountKind::Tmpfs { .. })) {
+            if mounts.iter().all(|own| own.target != mount.target) {
+                mounts.push(Mount { read_only: mount.read_only || mode == "ro", ..mount.clone() });
+            }
+        }
+    }
+    Ok(())
+}
+
+/// `-v` makes a folder that the host lacks; `--mount` does so only when it is told to.
+fn find_sources(host: &Host, wish: &Wish) -> Result<(), Fault> {
+    let given = wish.given["HostConfig"]["Mounts"].as_array().into_iter().flatten();
+    let told = given.filter(|mount| mount["BindOptions"]["CreateMountpoint"] == true).filter_map(|mount| mount["Source"].as_str());
+    let made: Vec<&str> = host.binds.iter().filter_map(|bind| bind.split(':').next()).chain(told).collect();
+    for mount in &wish.spec.container.mounts {
+        let MountKind::Bind { source } = &mount.kind else { continue };
+        match (Path::new(source).exists() || cluster_runtime::is_docker_socket(source), made.contains(&source.as_str())) {
+            (true, _) => {}
+            (false, true) => std::fs::create_dir_all(source)
+                .map_err(|error| Fault::failed(format!("error while creating mount source path '{source}': {error}")))?,
+            (false, false) => {
+                return Err(Fault::bad(format!("invalid mount config for type \"bind\": bind source path does not exist: {source}")));
+            }
+        }
+    }
+    Ok(())
+}

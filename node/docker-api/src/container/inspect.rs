@@ -1,0 +1,148 @@
+//! A container as `docker inspect` shows it. What `create` was given comes back, so that it can be given again.
+
+use std::sync::Arc;
+
+use cluster_standalone::{BRIDGE, Container, Health, Phase, Plain, Restart, State};
+use cluster_types::{MountKind, NetworkMode, PublishedPort};
+use serde_json::{Map, Value, json};
+
+use super::{list, named};
+use crate::engine::Engine;
+use crate::network::endpoint;
+use crate::wire::{Answer, Call, go, reply};
+
+pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
+    let (plain, container) = named(engine, &call).await?;
+    let line = command_line(&container);
+    let mut shown = json!({
+        "Id": container.id, "Name": format!("/{}", container.wish.name), "Created": go::time(container.created_ns),
+        "Path": line.first(), "Args": line.get(1..), "Image": container.wish.image_id, "State": state(&container.state),
+        "RestartCount": container.state.restarts, "Driver": "overlay2", "GraphDriver": { "Name": "overlay2", "Data": {} }, "Platform": "linux",
+        "ResolvConfPath": "", "HostnamePath": "", "HostsPath": "", "LogPath": "", "MountLabel": "", "ProcessLabel": "", "AppArmorProfile": "",
+        "ExecIDs": engine.execs.running_in(&container.id), "Mounts": mounts(plain, &container),
+        "Config": config(&container), "HostConfig": host_config(&container), "NetworkSettings": network_settings(plain, &container),
+    });
+    if call.flag("size") {
+        shown = go::overlaid(shown, &list::sizes(plain, &container).await);
+    }
+    reply::json(&shown)
+}
+
+pub(super) fn command_line(container: &Container) -> Vec<&str> {
+    let spec = &container.wish.spec.container;
+    spec.command.iter().flatten().chain(&spec.args).map(String::as_str).collect()
+}
+
+fn state(state: &State) -> Value {
+    let shown = json!({
+        "Status": state.phase.word(), "Running": state.phase.is_up(), "Paused": state.phase == Phase::Paused,
+        "Restarting": state.phase == Phase::Restarting, "OOMKilled": state.is_out_of_memory, "Dead": false, "Pid": state.pid,
+        "ExitCode": if state.phase.has_process() { 0 } else { state.code }, "Error": state.error,
+        "StartedAt": go::time(state.started_ns), "FinishedAt": go::time(state.ended_ns),
+    });
+    go::overlaid(shown, &json!({ "Health": state.health.as_ref().map(health) }))
+}
+
+fn health(health: &Health) -> Value {
+    let probes = health.probes.iter();
+    let log: Vec<Value> =
+        probes.map(|probe| json!({ "Start": go::time(probe.began_ns), "End": go::time(probe.ended_ns), "ExitCode": probe.code, "Output": probe.output })).collect();
+    json!({ "Status": health.word(), "FailingStreak": health.failures, "Log": log })
+}
+
+/// That of a task was given by nobody.
+fn config(container: &Container) -> Value {
+    let (spec, given) = (&container.wish.spec.container, &container.wish.given["Config"]);
+    let words = |words: &[String]| if words.is_empty() { Value::Null } else { json!(words) };
+    let own = json!({
+        "Domainname": "", "User": spec.user.as_deref().unwrap_or_default(), "AttachStdin": false, "AttachStdout": false, "AttachStderr": false,
+        "Tty": spec.tty, "OpenStdin": spec.interactive, "StdinOnce": false, "Env": spec.env, "Cmd": words(&spec.args),
+        "Entrypoint": words(spec.command.as_deref().unwrap_or_default()), "Image": container.wish.image, "Volumes": null,
+        "WorkingDir": spec.dir.as_deref().unwrap_or_default(), "OnBuild": null, "Labels": spec.labels,
+    });
+    let mut config = go::overlaid(own, given);
+    config["Hostname"] = json!(spec.hostname.as_deref().unwrap_or_default());
+    config
+}
+
+fn host_config(container: &Container) -> Value {
+    let (wish, spec) = (&container.wish, &container.wish.spec.container);
+    let usual = json!({
+        "Binds": null, "PortBindings": {}, "AutoRemove": false, "VolumesFrom": null, "CapAdd": null, "CapDrop": null, "Dns": null, "DnsOptions": null,
+        "DnsSearch": null, "ExtraHosts": null, "GroupAdd": null, "Links": null, "OomScoreAdj": 0, "PidMode": "", "UTSMode": "", "UsernsMode": "",
+        "Privileged": spec.isolation.privileged, "PublishAllPorts": false, "ReadonlyRootfs": spec.read_only, "SecurityOpt": null, "CpuShares": 0,
+        "Memory": wish.spec.limits.memory, "NanoCpus": 0, "CpuPeriod": 0, "CpuQuota": 0, "CpusetCpus": "", "Devices": null, "MemoryReservation": 0,
+        "PidsLimit": null, "Ulimits": null,
+    });
+    let mut host = go::overlaid(usual, &wish.given["HostConfig"]);
+    for (key, usual) in [("ShmSize", json!(64 << 20)), ("IpcMode", json!("private")), ("Runtime", json!("runc"))] {
+        if !go::is_set(&host[key]) {
+            host[key] = usual;
+        }
+    }
+    let (name, most) = match wish.restart {
+        Restart::No => ("no", 0),
+        Restart::OnFailure(most) => ("on-failure", most),
+        Restart::UnlessStopped => ("unless-stopped", 0),
+        Restart::Always => ("always", 0),
+    };
+    let log = json!({ "Type": spec.logging.driver.word(), "Config": host["LogConfig"]["Config"].as_object().cloned().unwrap_or_default() });
+    let own = json!({
+        "NetworkMode": network_mode(container), "RestartPolicy": { "Name": name, "MaximumRetryCount": most }, "LogConfig": log,
+        "MemorySwap": wish.standalone.memory_and_swap,
+    });
+    go::overlaid(host, &own)
+}
+
+pub(super) fn network_mode(container: &Container) -> String {
+    match (&container.wish.spec.network, container.wish.given["HostConfig"]["NetworkMode"].as_str()) {
+        (NetworkMode::Service(other), _) => format!("container:{other}"),
+        (NetworkMode::Host, _) => "host".to_owned(),
+        (NetworkMode::None, _) => "none".to_owned(),
+        (NetworkMode::Default, None | Some("" | "default")) => BRIDGE.to_owned(),
+        (NetworkMode::Default, Some(given)) => given.to_owned(),
+    }
+}
+
+pub(super) fn mounts(plain: &Plain, container: &Container) -> Vec<Value> {
+    let shown = container.wish.spec.container.mounts.iter().filter_map(|mount| {
+        let what = match &mount.kind {
+            MountKind::Bind { source } => json!({ "Type": "bind", "Source": source, "Propagation": "rprivate" }),
+            MountKind::Volume(volume) => {
+                json!({ "Type": "volume", "Name": volume.name, "Source": plain.volume_path(&volume.name).to_str(), "Driver": "local", "Propagation": "" })
+            }
+            MountKind::Tmpfs { .. } if container.wish.given["HostConfig"]["Tmpfs"].get(&mount.target).is_some() => return None,
+            MountKind::Tmpfs { .. } => json!({ "Type": "tmpfs", "Source": "", "Propagation": "" }),
+        };
+        let mut binds = container.wish.given["HostConfig"]["Binds"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let mode = binds.find_map(|bind| bind.split_once(&format!(":{}:", mount.target))).map_or("", |(_, mode)| mode);
+        Some(go::overlaid(what, &json!({ "Destination": mount.target, "Mode": mode, "RW": !mount.read_only })))
+    });
+    shown.collect()
+}
+
+/// Each port that it exposes or has open, with where it is open. One that does not run has none.
+pub(super) fn ports(container: &Container) -> Vec<(String, Vec<&PublishedPort>)> {
+    let key = |port: &PublishedPort| format!("{}/{}", port.target, port.protocol.word());
+    let exposed = container.wish.given["Config"]["ExposedPorts"].as_object().into_iter().flat_map(Map::keys).cloned();
+    let keys: std::collections::BTreeSet<String> = exposed.chain(container.state.ports.iter().map(key)).collect();
+    let with = |inside: String| (container.state.ports.iter().filter(|port| key(port) == inside).collect(), inside);
+    keys.into_iter().filter(|_| !container.state.addresses.is_empty()).map(with).map(|(open, inside)| (inside, open)).collect()
+}
+
+pub(super) fn host_address(port: &PublishedPort) -> String {
+    port.address.unwrap_or(std::net::Ipv4Addr::UNSPECIFIED).to_string()
+}
+
+fn network_settings(plain: &Plain, container: &Container) -> Value {
+    let binding = |port: &&PublishedPort| json!({ "HostIp": host_address(port), "HostPort": port.published.to_string() });
+    let open = |open: Vec<&PublishedPort>| if open.is_empty() { Value::Null } else { open.iter().map(binding).collect() };
+    let ports: Map<String, Value> = ports(container).into_iter().map(|(inside, at)| (inside, open(at))).collect();
+    let networks = endpoint::all(plain, container);
+    // Old clients find the address in the bridge at the top.
+    let bridge = |key: &str, none: Value| networks.get(BRIDGE).map_or(none, |bridge| bridge[key].clone());
+    json!({
+        "Bridge": "", "SandboxID": "", "SandboxKey": "", "Ports": ports, "IPAddress": bridge("IPAddress", json!("")), "Gateway": bridge("Gateway", json!("")),
+        "IPPrefixLen": bridge("IPPrefixLen", json!(0)), "MacAddress": "", "GlobalIPv6Address": "", "Networks": networks,
+    })
+}

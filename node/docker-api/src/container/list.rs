@@ -1,0 +1,199 @@
+//! The containers as `docker ps` shows them, and `prune`, which takes those away that have ended.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cluster_standalone::{Container, Phase, Plain, State, now_ns};
+use cluster_types::ImageRef;
+use regex::{Regex, RegexBuilder};
+use serde_json::{Value, json};
+
+use super::inspect::{command_line, host_address, mounts, network_mode, ports};
+use crate::engine::Engine;
+use crate::network::endpoint;
+use crate::wire::{Answer, Call, Fault, Filters, go, reply};
+
+const FILTERS: [&str; 14] = [
+    "ancestor", "before", "expose", "exited", "health", "id", "is-task", "label", "name", "network", "publish", "since", "status", "volume",
+];
+const STATES: [&str; 7] = ["created", "restarting", "running", "removing", "paused", "exited", "dead"];
+/// How long the files of one container are counted.
+const COUNTING: Duration = Duration::from_secs(5);
+/// Bytes of a compiled pattern.
+const PATTERN: usize = 256 << 10;
+
+pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
+    let (plain, filters) = (engine.plain()?, call.filters(&FILTERS)?);
+    let limit = call.number::<i64>("limit")?.and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0);
+    let is_all = call.flag("all") || limit.is_some() || !filters.values("status").is_empty();
+    let choice = Choice::of(plain, filters).await?;
+    let all = plain.list().await.into_iter().filter(|container| is_all || container.state.phase.is_up());
+    let chosen: Vec<_> = all.filter(|container| choice.takes(plain, container)).take(limit.unwrap_or(usize::MAX)).collect();
+    reply::json(&items(plain, &chosen, call.flag("size")).await)
+}
+
+pub(super) async fn prune(engine: &Arc<Engine>, call: Call) -> Answer {
+    let (plain, filters) = (engine.plain()?, call.filters(&["label", "label!", "until"])?);
+    let (until, mut deleted, mut bytes) = (filters.until(now_ns())?, Vec::new(), 0);
+    for container in plain.list().await.iter().filter(|container| !container.is_task && !container.state.phase.is_up()) {
+        if container.created_ns < until && filters.allows_labels(container.labels()) {
+            let size = written(plain, container).await;
+            // It may have been started meanwhile.
+            if plain.remove(container, false, false).await.is_ok() {
+                deleted.push(container.id.clone());
+                bytes += size;
+            }
+        }
+    }
+    reply::json(&json!({ "ContainersDeleted": deleted, "SpaceReclaimed": bytes }))
+}
+
+/// Filters, with what they name looked up.
+struct Choice {
+    filters: Filters,
+    names: Vec<Regex>,
+    made: std::ops::Range<u64>,
+    is_task: Option<bool>,
+}
+
+impl Choice {
+    async fn of(plain: &Plain, filters: Filters) -> Result<Self, Fault> {
+        if let Some(wrong) = filters.values("status").iter().find(|word| !STATES.contains(&word.as_str())) {
+            return Err(Fault::bad(format!("invalid filter 'status={wrong}'")));
+        }
+        let mut made = 0..u64::MAX;
+        for reference in filters.values("since") {
+            made.start = plain.find(reference).await?.created_ns + 1;
+        }
+        for reference in filters.values("before") {
+            made.end = plain.find(reference).await?.created_ns;
+        }
+        let names = filters
+            .values("name")
+            .iter()
+            .filter_map(|pattern| RegexBuilder::new(pattern).size_limit(PATTERN).build().ok())
+            .take(64)
+            .collect();
+        Ok(Self { is_task: filters.flag("is-task")?, filters, names, made })
+    }
+
+    fn takes(&self, plain: &Plain, container: &Container) -> bool {
+        let (filters, wish, state) = (&self.filters, &container.wish, &container.state);
+        let is_named = |name: &Regex| name.is_match(&wish.name) || name.is_match(&format!("/{}", wish.name));
+        let is_port = |wanted: &str, port: &str| port == wanted || port.strip_suffix("/tcp") == Some(wanted);
+        let is_network = |wanted: &str| {
+            endpoint::all(plain, container)
+                .iter()
+                .any(|(name, has)| name == wanted || has["NetworkID"].as_str().is_some_and(|id| id.starts_with(wanted)))
+        };
+        self.made.contains(&container.created_ns)
+            && self.is_task.is_none_or(|is_task| is_task == container.is_task)
+            && filters.allows_labels(container.labels())
+            && filters.allows("name", |_| self.names.iter().any(is_named))
+            && filters.allows("id", |id| container.id.starts_with(id))
+            && filters.allows("status", |word| word == state.phase.word())
+            && filters.allows("exited", |code| state.phase == Phase::Exited && code == state.code.to_string())
+            && filters.allows("health", |word| word == state.health.as_ref().map_or("none", |health| health.word()))
+            && filters.allows("ancestor", |image| is_of(plain, container, image))
+            && filters.allows("network", is_network)
+            && filters.allows("volume", |name| container.uses(name) || wish.spec.container.mounts.iter().any(|mount| mount.target == name))
+            && filters.allows("expose", |port| ports(container).iter().any(|(inside, _)| is_port(port, inside)))
+            && filters.allows("publish", |port| {
+                state.ports.iter().any(|open| is_port(port, &format!("{}/{}", open.published, open.protocol.word())))
+            })
+    }
+}
+
+fn is_of(plain: &Plain, container: &Container, image: &str) -> bool {
+    let is_named = image.parse::<ImageRef>().is_ok_and(|named| container.wish.image.parse() == Ok(named));
+    is_named || plain.image(image).is_some_and(|image| image.id == container.wish.image_id)
+}
+
+/// The items of a list.
+pub(crate) async fn items(plain: &Plain, containers: &[Arc<Container>], with_sizes: bool) -> Value {
+    let mut items = Vec::new();
+    for container in containers {
+        let sizes = if with_sizes { sizes(plain, container).await } else { Value::Null };
+        items.push(go::overlaid(item(plain, container), &sizes));
+    }
+    Value::Array(items)
+}
+
+fn item(plain: &Plain, container: &Container) -> Value {
+    let quoted = |word: &&str| if word.contains(' ') { format!("'{word}'") } else { (*word).to_owned() };
+    let command: Vec<String> = command_line(container).iter().map(quoted).collect();
+    json!({
+        "Id": container.id, "Names": [format!("/{}", container.wish.name)], "Image": container.wish.image, "ImageID": container.wish.image_id,
+        "Command": command.join(" "), "Created": container.created_ns / 1_000_000_000, "Ports": port_items(container), "Labels": container.labels(),
+        "State": container.state.phase.word(), "Status": status(&container.state, now_ns()), "HostConfig": { "NetworkMode": network_mode(container) },
+        "NetworkSettings": { "Networks": endpoint::all(plain, container) }, "Mounts": mounts(plain, container),
+    })
+}
+
+fn port_items(container: &Container) -> Vec<Value> {
+    let mut items = Vec::new();
+    for (inside, open) in ports(container) {
+        let (port, protocol) = inside.split_once('/').unwrap_or_default();
+        let item = json!({ "PrivatePort": port.parse::<u16>().unwrap_or_default(), "Type": protocol });
+        items
+            .extend(open.iter().map(|open| go::overlaid(item.clone(), &json!({ "IP": host_address(open), "PublicPort": open.published }))));
+        items.extend(open.is_empty().then_some(item));
+    }
+    items
+}
+
+pub(super) async fn sizes(plain: &Plain, container: &Container) -> Value {
+    let (written, image) = (written(plain, container).await, plain.image(&container.wish.image_id).map_or(0, |image| image.size));
+    json!({ "SizeRw": written, "SizeRootFs": written + image })
+}
+
+async fn written(plain: &Plain, container: &Container) -> u64 {
+    let folder = plain.runtime().written(container.task);
+    tokio::task::spawn_blocking(move || cluster_runtime::disk::size(&folder, Instant::now() + COUNTING).bytes).await.unwrap_or_default()
+}
+
+/// Portainer reads these words.
+fn status(state: &State, now_ns: u64) -> String {
+    let since = |ns: u64| age(now_ns.saturating_sub(ns) / 1_000_000_000);
+    let (up, ended) = (since(state.started_ns), since(state.ended_ns));
+    match (state.phase, state.health.as_ref().map(|health| health.word())) {
+        (Phase::Created, _) => "Created".to_owned(),
+        (Phase::Running, None) => format!("Up {up}"),
+        (Phase::Running, Some("starting")) => format!("Up {up} (health: starting)"),
+        (Phase::Running, Some(word)) => format!("Up {up} ({word})"),
+        (Phase::Paused, _) => format!("Up {up} (Paused)"),
+        (Phase::Restarting, _) => format!("Restarting ({}) {ended} ago", state.code),
+        (Phase::Exited, _) => format!("Exited ({}) {ended} ago", state.code),
+        (Phase::Removing | Phase::Removed, _) => "Removal In Progress".to_owned(),
+    }
+}
+
+fn age(seconds: u64) -> String {
+    let (minutes, hours) = (seconds / 60, (seconds + 1800) / 3600);
+    match (seconds, minutes, hours) {
+        (0, ..) => "Less than a second".to_owned(),
+        (1, ..) => "1 second".to_owned(),
+        (..60, ..) => format!("{seconds} seconds"),
+        (_, 1, _) => "About a minute".to_owned(),
+        (_, ..60, _) => format!("{minutes} minutes"),
+        (.., 1) => "About an hour".to_owned(),
+        (.., ..48) => format!("{hours} hours"),
+        (.., ..336) => format!("{} days", hours / 24),
+        (.., ..1440) => format!("{} weeks", hours / 168),
+        (.., ..17_520) => format!("{} months", hours / 720),
+        _ => format!("{} years", hours / 8760),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_status_has_dockers_words() {
+        let at = |phase, health, seconds: u64| status(&State { phase, code: 5, health, ..State::default() }, seconds * 1_000_000_000);
+        assert_eq!(at(Phase::Running, Some(Default::default()), 200), "Up 3 minutes (health: starting)");
+        assert_eq!(at(Phase::Exited, None, 7_000), "Exited (5) 2 hours ago");
+        assert_eq!([0, 61, 3_700, 200_000].map(age), ["Less than a second", "About a minute", "About an hour", "2 days"]);
+    }
+}

@@ -1,0 +1,150 @@
+//! Docker's `Config`: what a container runs. The image's own is merged in when it is made, so that `inspect` shows all of it.
+
+use std::collections::BTreeMap;
+
+use cluster_standalone::ImageConfig;
+use cluster_types::{ContainerSpec, HealthSpec, HealthTest};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use crate::container::verbs::{grace, signal};
+use crate::wire::{Fault, go};
+
+/// A command line. Clients may send one word in the place of a list.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(from = "OneOrMore")]
+pub(crate) struct Words(pub(crate) Vec<String>);
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum OneOrMore {
+    One(String),
+    More(Vec<String>),
+}
+
+impl From<OneOrMore> for Words {
+    fn from(words: OneOrMore) -> Self {
+        match words {
+            OneOrMore::One(word) => Self(vec![word]),
+            OneOrMore::More(words) => Self(words),
+        }
+    }
+}
+
+/// See the module.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Config {
+    hostname: String,
+    domainname: String,
+    user: String,
+    attach_stdin: bool,
+    attach_stdout: bool,
+    attach_stderr: bool,
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    pub(super) exposed_ports: Map<String, Value>,
+    tty: bool,
+    open_stdin: bool,
+    pub(super) stdin_once: bool,
+    env: Vec<String>,
+    cmd: Option<Words>,
+    entrypoint: Option<Words>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    healthcheck: Option<Value>,
+    pub(super) image: String,
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    volumes: Map<String, Value>,
+    working_dir: String,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    network_disabled: bool,
+    labels: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    stop_signal: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stop_timeout: Option<i64>,
+}
+
+impl Config {
+    /// With the image's settings where it has none.
+    pub(super) fn over(mut self, image: &ImageConfig) -> Result<Self, Fault> {
+        let name = |pair: &String| pair.split('=').next().map(str::to_owned);
+        let inherited: Vec<String> = image.env.iter().filter(|pair| self.env.iter().all(|own| name(own) != name(pair))).cloned().collect();
+        self.env.extend(inherited);
+        self.labels = image.labels.clone().into_iter().chain(self.labels).collect();
+        let with_protocol = |port: String| if port.contains('/') { port } else { port + "/tcp" };
+        let ports = self.exposed_ports.keys().chain(&image.exposed_ports).cloned();
+        self.exposed_ports = ports.map(|port| (with_protocol(port), json!({}))).collect();
+        self.volumes
+            .extend(image.volumes.iter().filter(|path| path.starts_with('/') && path.len() > 1).map(|path| (path.clone(), json!({}))));
+        let stop_signal = image.stop_signal.clone().unwrap_or_default();
+        for (own, theirs) in [(&mut self.user, &image.user), (&mut self.working_dir, &image.workdir), (&mut self.stop_signal, &stop_signal)]
+        {
+            if own.is_empty() {
+                own.clone_from(theirs);
+            }
+        }
+        self.healthcheck = health(self.healthcheck, image.healthcheck.as_ref());
+        self.command_over(image)
+    }
+
+    /// An entrypoint of one's own drops the image's arguments too; `[""]` is none at all.
+    fn command_over(mut self, image: &ImageConfig) -> Result<Self, Fault> {
+        let given = |words: Vec<String>| Some(Words(words)).filter(|words| !words.0.is_empty());
+        let cmd = self.cmd.and_then(|cmd| given(cmd.0));
+        (self.entrypoint, self.cmd) = match self.entrypoint {
+            None => (given(image.entrypoint.clone()), cmd.or_else(|| given(image.cmd.clone()))),
+            Some(Words(words)) if words.is_empty() => (None, cmd.or_else(|| given(image.cmd.clone()))),
+            Some(Words(words)) if words == [""] => (None, cmd),
+            own => (own, cmd),
+        };
+        if self.entrypoint.is_none() && self.cmd.is_none() { Err(Fault::bad("no command specified")) } else { Ok(self) }
+    }
+
+    /// What the runtime is told, of the image with this digest.
+    pub(super) fn spec(&self, digest: &str) -> Result<ContainerSpec, Fault> {
+        self.check()?;
+        let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
+        let health = ImageConfig { healthcheck: self.healthcheck.clone(), ..ImageConfig::default() }.health();
+        Ok(ContainerSpec {
+            image: digest.to_owned(),
+            command: Some(self.entrypoint.clone().unwrap_or_default().0),
+            args: self.cmd.clone().unwrap_or_default().0,
+            env: self.env.clone(),
+            dir: given(&self.working_dir),
+            user: given(&self.user),
+            hostname: given(&self.hostname),
+            domain: given(&self.domainname),
+            labels: self.labels.clone(),
+            stop_signal: given(&self.stop_signal),
+            stop_grace: grace(self.stop_timeout.unwrap_or(10)),
+            health: health.unwrap_or(HealthSpec { test: HealthTest::None, ..HealthSpec::default() }),
+            tty: self.tty,
+            interactive: self.open_stdin,
+            ..ContainerSpec::default()
+        })
+    }
+
+    fn check(&self) -> Result<(), Fault> {
+        signal(&self.stop_signal)?;
+        if !self.working_dir.is_empty() && !self.working_dir.starts_with('/') {
+            return Err(Fault::bad(format!("the working directory '{}' is invalid, it needs to be an absolute path", self.working_dir)));
+        }
+        if let Some(pair) = self.env.iter().find(|pair| pair.is_empty() || pair.starts_with('=') || pair.contains('\0')) {
+            return Err(Fault::bad(format!("invalid environment variable: {pair}")));
+        }
+        let is_short =
+            |key: &&str| self.healthcheck.as_ref().and_then(|check| check[*key].as_i64()).is_some_and(|ns| ns != 0 && ns < 1_000_000);
+        match ["Interval", "Timeout", "StartPeriod", "StartInterval"].into_iter().find(is_short) {
+            Some(key) => Err(Fault::bad(format!("{key} in Healthcheck cannot be less than 1ms"))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Field by field. Without any check there is none: Traefik passes over a container with an empty one.
+fn health(own: Option<Value>, image: Option<&Value>) -> Option<Value> {
+    let fields = image.into_iter().chain(&own).filter_map(Value::as_object).flatten();
+    let merged: Map<String, Value> =
+        fields.filter(|(_, value)| go::is_set(value)).map(|(key, value)| (key.clone(), value.clone())).collect();
+    (!merged.is_empty()).then_some(Value::Object(merged))
+}

@@ -1,0 +1,253 @@
+//! Docker's `HostConfig`: what a container has of its host.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use cluster_standalone::Wish;
+use cluster_types::linux::{CAPABILITIES, ULIMITS};
+use cluster_types::{DeviceMount, DeviceRule, Guard, HOST_GATEWAY, Isolation, LogDriver, Logging, SecurityOption, Shared, Ulimit};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::mounts::GivenMount;
+use super::ports::Binding;
+use crate::wire::{Fault, go};
+
+/// Without these a container would be less confined than it was asked to be, or lack what it needs: each with what to do instead.
+const REFUSED: [(&str, &str); 3] = [
+    ("CgroupParent", "containers are in the daemon's own control group"),
+    ("StorageOpt", "what a container writes has no limit of its own: give it a volume on a disk of that size"),
+    ("VolumeDriver", "there are no plugins: the driver `local` mounts NFS and CIFS with `--opt`"),
+];
+
+/// These only tune it.
+const UNHEEDED: [&str; 13] = [
+    "BlkioWeight",
+    "BlkioWeightDevice",
+    "BlkioDeviceReadBps",
+    "BlkioDeviceWriteBps",
+    "BlkioDeviceReadIOps",
+    "BlkioDeviceWriteIOps",
+    "CpuRealtimePeriod",
+    "CpuRealtimeRuntime",
+    "CpusetMems",
+    "KernelMemory",
+    "KernelMemoryTCP",
+    "OomKillDisable",
+    "MaskedPaths",
+];
+
+/// Settings that are words: those that can be had.
+const WORDS: [(&str, &[&str]); 7] = [
+    ("Runtime", &["", "runc", "cluster"]),
+    ("Isolation", &["", "default"]),
+    ("UsernsMode", &["", "host"]),
+    ("PidMode", &["", "host"]),
+    ("IpcMode", &["", "host", "private", "shareable"]),
+    ("UTSMode", &["", "host"]),
+    ("CgroupnsMode", &["", "host", "private"]),
+];
+
+/// See the module.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(in crate::container) struct Host {
+    pub(in crate::container) network_mode: String,
+    pub(in crate::container) links: Vec<String>,
+    pub(in crate::container) volumes_from: Vec<String>,
+    pub(in crate::container) binds: Vec<String>,
+    pub(super) mounts: Vec<GivenMount>,
+    pub(super) tmpfs: BTreeMap<String, String>,
+    pub(super) port_bindings: BTreeMap<String, Vec<Binding>>,
+    pub(super) publish_all_ports: bool,
+    auto_remove: bool,
+    log_config: LogConfig,
+    init: bool,
+    readonly_rootfs: bool,
+    privileged: bool,
+    cap_add: Vec<String>,
+    cap_drop: Vec<String>,
+    group_add: Vec<String>,
+    security_opt: Vec<String>,
+    /// An empty list asks for none, which is more than no list does.
+    readonly_paths: Option<Vec<String>>,
+    devices: Vec<Device>,
+    device_cgroup_rules: Vec<String>,
+    device_requests: Vec<DeviceRequest>,
+    pid_mode: String,
+    ipc_mode: String,
+    #[serde(rename = "UTSMode")]
+    uts_mode: String,
+    cgroupns_mode: String,
+    dns: Vec<String>,
+    dns_search: Vec<String>,
+    dns_options: Vec<String>,
+    extra_hosts: Vec<String>,
+    sysctls: BTreeMap<String, String>,
+    ulimits: Vec<GivenUlimit>,
+    shm_size: u64,
+    oom_score_adj: i32,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct LogConfig {
+    r#type: String,
+    config: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Device {
+    path_on_host: String,
+    path_in_container: String,
+    cgroup_permissions: String,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct DeviceRequest {
+    driver: String,
+    #[serde(rename = "DeviceIDs")]
+    device_ids: Vec<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct GivenUlimit {
+    name: String,
+    soft: i64,
+    hard: i64,
+}
+
+/// Warnings for what has no effect.
+pub(in crate::container) fn unheeded(given: &Value) -> Result<Vec<String>, Fault> {
+    let given = |key| go::field(given, key);
+    if let Some((key, why)) = REFUSED.iter().find(|(key, _)| go::is_set(given(key)) && given(key) != "local") {
+        return Err(Fault::refused(format!("HostConfig.{key} cannot be had: {why}")));
+    }
+    if let Some((key, words)) = WORDS.iter().find(|(key, words)| given(key).as_str().is_some_and(|word| !words.contains(&word))) {
+        return Err(Fault::bad(format!("HostConfig.{key} cannot be {}: leave it out, or say {}", given(key), words[1..].join(" or "))));
+    }
+    let swappiness = Some("MemorySwappiness").filter(|key| given(key).as_i64().is_some_and(|value| value >= 0));
+    let keys = UNHEEDED.into_iter().filter(|key| go::is_set(given(key))).chain(swappiness);
+    Ok(keys.map(|key| format!("HostConfig.{key} has no effect here.")).collect())
+}
+
+impl Host {
+    pub(super) fn apply(&self, wish: &mut Wish, warnings: &mut Vec<String>) -> Result<(), Fault> {
+        self.check()?;
+        (wish.auto_remove, wish.standalone.is_lasting) = (self.auto_remove, !self.auto_remove);
+        (wish.standalone.shm_size, wish.standalone.oom_score) = (self.shm_size, self.oom_score_adj);
+        let spec = &mut wish.spec.container;
+        (spec.init, spec.read_only, spec.sysctls) = (self.init, self.readonly_rootfs, self.sysctls.clone());
+        (spec.cap_add, spec.cap_drop, spec.groups) = (self.cap_add.clone(), self.cap_drop.clone(), self.group_add.clone());
+        (spec.dns, spec.dns_search, spec.dns_options) = (self.dns.clone(), self.dns_search.clone(), self.dns_options.clone());
+        spec.hosts = self.extra_hosts.iter().map(|line| host_line(line)).collect::<Result<_, _>>()?;
+        let number = |given: i64| u64::try_from(given).unwrap_or(u64::MAX);
+        spec.ulimits = self
+            .ulimits
+            .iter()
+            .map(|given| Ulimit { name: given.name.clone(), soft: number(given.soft), hard: number(given.hard) })
+            .collect();
+        (spec.logging, spec.isolation) = (self.log_config.logging(warnings)?, self.isolation()?);
+        for option in &self.security_opt {
+            match SecurityOption::parse(option) {
+                Some(SecurityOption::NoNewPrivileges(is_on)) => spec.no_new_privileges = is_on,
+                Some(SecurityOption::Guard(guard, false)) => _ = spec.isolation.without.insert(guard),
+                Some(SecurityOption::Guard(_, true) | SecurityOption::Usual) => {}
+                Some(SecurityOption::Missing) => {
+                    warnings.push(format!("{option} has no effect: neither AppArmor nor SELinux hold containers here."))
+                }
+                None => return Err(Fault::bad(format!("invalid --security-opt {option:.40}: seccomp is `builtin` or `unconfined` here"))),
+            }
+        }
+        Ok(())
+    }
+
+    fn check(&self) -> Result<(), Fault> {
+        let is_known = |name: &&String| {
+            let upper = name.to_ascii_uppercase();
+            upper == "ALL" || CAPABILITIES.contains(&upper.trim_start_matches("CAP_"))
+        };
+        let troubles = [
+            self.cap_add.iter().chain(&self.cap_drop).find(|name| !is_known(name)).map(|name| format!("unknown capability: {name:?}")),
+            self.ulimits
+                .iter()
+                .find(|limit| !ULIMITS.contains(&limit.name.as_str()))
+                .map(|limit| format!("invalid ulimit type: {}", limit.name)),
+            self.dns.iter().find(|server| server.parse::<IpAddr>().is_err()).map(|server| format!("invalid DNS address: {server}")),
+            self.device_cgroup_rules
+                .iter()
+                .find(|rule| DeviceRule::parse(rule).is_none())
+                .map(|rule| format!("invalid device cgroup rule format: '{rule}'")),
+            (!(-1000..=1000).contains(&self.oom_score_adj))
+                .then(|| format!("Invalid value {}, range for oom score adj is [-1000, 1000]", self.oom_score_adj)),
+        ];
+        troubles.into_iter().flatten().next().map_or(Ok(()), |trouble| Err(Fault::bad(trouble)))
+    }
+
+    fn isolation(&self) -> Result<Isolation, Fault> {
+        let modes = [
+            (&self.pid_mode, Shared::Pid),
+            (&self.ipc_mode, Shared::Ipc),
+            (&self.uts_mode, Shared::Uts),
+            (&self.cgroupns_mode, Shared::Cgroup),
+        ];
+        let mut devices: Vec<DeviceMount> = self.devices.iter().map(Device::mount).collect();
+        for request in &self.device_requests {
+            if request.driver != "cdi" {
+                return Err(Fault::failed("could not select device driver: name a GPU as CDI does, such as --device nvidia.com/gpu=all"));
+            }
+            devices.extend(request.device_ids.iter().map(|name| DeviceMount {
+                source: name.clone(),
+                target: String::new(),
+                access: String::new(),
+            }));
+        }
+        Ok(Isolation {
+            privileged: self.privileged,
+            devices,
+            device_rules: self.device_cgroup_rules.clone(),
+            shares: modes.into_iter().filter(|(mode, _)| *mode == "host").map(|(_, shared)| shared).collect(),
+            without: self.readonly_paths.iter().filter(|paths| paths.is_empty()).map(|_| Guard::Paths).collect(),
+        })
+    }
+}
+
+impl Device {
+    fn mount(&self) -> DeviceMount {
+        let or = |given: &str, usual: &str| if given.is_empty() { usual } else { given }.to_owned();
+        DeviceMount {
+            source: self.path_on_host.clone(),
+            target: or(&self.path_in_container, &self.path_on_host),
+            access: or(&self.cgroup_permissions, "rwm"),
+        }
+    }
+}
+
+impl LogConfig {
+    fn logging(&self, warnings: &mut Vec<String>) -> Result<Logging, Fault> {
+        let word = if self.r#type.is_empty() { LogDriver::JsonFile.word() } else { &self.r#type };
+        let unknown = || {
+            Fault::bad(format!(
+                "logger: no log driver named '{word}' is registered: say one of {}",
+                LogDriver::ALL.map(LogDriver::word).join(", ")
+            ))
+        };
+        let driver = LogDriver::named(word).ok_or_else(unknown)?;
+        let (options, others): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            self.config.clone().into_iter().partition(|(option, _)| driver.knows(option));
+        warnings.extend(others.keys().map(|option| format!("The log option {option} has no effect here.")));
+        let logging = Logging { driver, options };
+        logging.receiver().map_err(Fault::bad)?;
+        Ok(logging)
+    }
+}
+
+/// `NAME:ADDRESS`, which may be written with `=`.
+fn host_line(line: &str) -> Result<String, Fault> {
+    let parts = line.split_once(['=', ':']).map(|(name, address)| (name, address.trim_matches(['[', ']'])));
+    let parts = parts.filter(|(_, address)| *address == HOST_GATEWAY || address.parse::<IpAddr>().is_ok());
+    parts.map(|(name, address)| format!("{name}:{address}")).ok_or_else(|| Fault::bad(format!("invalid IP address in add-host: {line:?}")))
+}

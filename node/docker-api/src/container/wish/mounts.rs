@@ -1,0 +1,165 @@
+//! The mounts of a container, which docker takes in four forms: `Binds`, `Mounts`, `Tmpfs` and `Volumes`. A volume without a name gets one when it is made.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use cluster_standalone::Wish;
+use cluster_types::bytes::parse_bytes;
+use cluster_types::{Mount, MountKind, VolumeMount};
+use serde::Deserialize;
+
+use super::Host;
+use crate::wire::Fault;
+
+/// Modes of a bind that ask for what is so anyway, or for labels of SELinux, which holds no container here.
+const USUAL: [&str; 9] = ["", "rw", "z", "Z", "private", "rprivate", "consistent", "cached", "delegated"];
+/// Modes that get a warning. Monitors ask for them, and do their work without.
+const FOLLOWING: [&str; 2] = ["slave", "rslave"];
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct GivenMount {
+    r#type: String,
+    source: String,
+    target: String,
+    read_only: bool,
+    bind_options: Options,
+    volume_options: Options,
+    tmpfs_options: Options,
+}
+
+/// Those of all three kinds.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Options {
+    propagation: String,
+    no_copy: bool,
+    labels: BTreeMap<String, String>,
+    subpath: String,
+    driver_config: Driver,
+    size_bytes: u64,
+    mode: u32,
+    options: Vec<Vec<String>>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Driver {
+    name: String,
+    options: BTreeMap<String, String>,
+}
+
+/// Those that the request names.
+pub(super) fn add(host: &Host, wish: &mut Wish, warnings: &mut Vec<String>) -> Result<(), Fault> {
+    let modes = host.binds.iter().filter_map(|text| text.split(':').nth(2)).flat_map(|modes| modes.split(','));
+    let following =
+        modes.chain(host.mounts.iter().map(|given| given.bind_options.propagation.as_str())).find(|mode| FOLLOWING.contains(mode));
+    warnings.extend(
+        following.map(|mode| format!("{mode} has no effect here: the container does not see what the host mounts after its start.")),
+    );
+    for text in &host.binds {
+        put(wish, bind(text)?, false)?;
+    }
+    for given in &host.mounts {
+        put(wish, given.mount()?, given.tmpfs_options.options.iter().any(|option| option == &["exec"]))?;
+    }
+    for (target, options) in &host.tmpfs {
+        put(wish, tmpfs(target, options)?, options.split(',').any(|option| option == "exec"))?;
+    }
+    Ok(())
+}
+
+/// The volumes that the request or the image wants, where nothing else is mounted.
+pub(in crate::container) fn add_anonymous(wish: &mut Wish) -> Result<(), Fault> {
+    let targets: Vec<String> =
+        wish.given["Config"]["Volumes"].as_object().into_iter().flatten().map(|(target, _)| target.clone()).collect();
+    for target in targets {
+        if !has(wish, &target) {
+            put(wish, Mount { kind: MountKind::Volume(VolumeMount::default()), target, read_only: false }, false)?;
+        }
+    }
+    Ok(())
+}
+
+fn has(wish: &Wish, target: &str) -> bool {
+    wish.spec.container.mounts.iter().any(|mount| Path::new(&mount.target) == Path::new(target))
+}
+
+fn put(wish: &mut Wish, mount: Mount, is_executable: bool) -> Result<(), Fault> {
+    let target = mount.target.trim_end_matches('/').to_owned();
+    if !target.starts_with('/') || target.split('/').any(|part| part == "..") {
+        return Err(Fault::bad(format!("invalid mount path: '{}' mount path must be absolute, and cannot be '/'", mount.target)));
+    }
+    if has(wish, &target) {
+        return Err(Fault::bad(format!("Duplicate mount point: {target}")));
+    }
+    wish.standalone.executable.extend(is_executable.then(|| target.clone()));
+    wish.spec.container.mounts.push(Mount { target, ..mount });
+    Ok(())
+}
+
+/// `[SOURCE:]TARGET[:MODES]`.
+fn bind(text: &str) -> Result<Mount, Fault> {
+    let (source, target, modes) = match *text.split(':').collect::<Vec<_>>() {
+        [target] => ("", target, ""),
+        [source, target] => (source, target, ""),
+        [source, target, modes] => (source, target, modes),
+        _ => return Err(Fault::bad(format!("invalid volume specification: '{text}'"))),
+    };
+    let modes: Vec<&str> = modes.split(',').collect();
+    modes.iter().filter(|mode| !["ro", "nocopy"].contains(mode)).try_for_each(|mode| usual(mode))?;
+    let kind = match source.starts_with('/') {
+        true => MountKind::Bind { source: source.to_owned() },
+        false => MountKind::Volume(VolumeMount { name: source.to_owned(), no_copy: modes.contains(&"nocopy"), ..VolumeMount::default() }),
+    };
+    Ok(Mount { kind, target: target.to_owned(), read_only: modes.contains(&"ro") })
+}
+
+fn usual(mode: &str) -> Result<(), Fault> {
+    match mode {
+        _ if USUAL.contains(&mode) || FOLLOWING.contains(&mode) => Ok(()),
+        "shared" | "rshared" => Err(Fault::refused(format!("mounts are not passed on between a host and a container: leave `{mode}` out"))),
+        _ => Err(Fault::bad(format!("invalid mode: {mode}"))),
+    }
+}
+
+fn tmpfs(target: &str, options: &str) -> Result<Mount, Fault> {
+    let (mut size, mut mode) = (None, None);
+    for option in options.split(',') {
+        let wrong = || Fault::bad(format!("Invalid tmpfs option {option:?}: there are size, mode, ro and exec"));
+        match option.split_once('=').unwrap_or((option, "")) {
+            ("size", value) => size = Some(parse_bytes(value).ok().ok_or_else(wrong)?),
+            ("mode", value) => mode = Some(u32::from_str_radix(value, 8).map_err(|_| wrong())?),
+            ("" | "rw" | "ro" | "exec" | "noexec" | "nosuid" | "nodev" | "noatime" | "relatime", "") => {}
+            _ => return Err(wrong()),
+        }
+    }
+    Ok(Mount {
+        kind: MountKind::Tmpfs { size, mode },
+        target: target.to_owned(),
+        read_only: options.split(',').any(|option| option == "ro"),
+    })
+}
+
+impl GivenMount {
+    fn mount(&self) -> Result<Mount, Fault> {
+        let wrong = |why: &str| Fault::bad(format!("invalid mount config for type {:?}: {why}", self.r#type));
+        let (Options { no_copy, labels, subpath, driver_config, .. }, Options { size_bytes, mode, .. }) =
+            (&self.volume_options, &self.tmpfs_options);
+        let kind = match self.r#type.as_str() {
+            "bind" if !self.source.starts_with('/') => return Err(wrong("the source must be an absolute path")),
+            "bind" => usual(&self.bind_options.propagation).map(|()| MountKind::Bind { source: self.source.clone() })?,
+            "volume" if !subpath.is_empty() => return Err(wrong("a part of a volume cannot be mounted: mount all of it")),
+            "volume" if !["", "local"].contains(&driver_config.name.as_str()) => return Err(wrong("there is only the driver `local`")),
+            "volume" => MountKind::Volume(VolumeMount {
+                name: self.source.clone(),
+                no_copy: *no_copy,
+                options: driver_config.options.clone(),
+                labels: labels.clone(),
+            }),
+            "tmpfs" => MountKind::Tmpfs { size: Some(*size_bytes).filter(|size| *size > 0), mode: Some(*mode).filter(|mode| *mode > 0) },
+            _ => return Err(wrong("mount type unknown")),
+        };
+        Ok(Mount { kind, target: self.target.clone(), read_only: self.read_only })
+    }
+}

@@ -1,0 +1,94 @@
+//! What can be changed of a container that is there: its limits and its restart policy. What is zero stays as it is.
+
+use cluster_standalone::{Restart, Wish};
+use cluster_types::limits::PIDS_MAX;
+use serde::Deserialize;
+
+use crate::wire::Fault;
+
+/// Bytes with which a container just starts.
+const LEAST_MEMORY: u64 = 6 << 20;
+/// Microseconds that a quota is of, where nobody says.
+const PERIOD: u64 = 100_000;
+
+/// See the module.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(in crate::container) struct Resources {
+    memory: u64,
+    memory_swap: i64,
+    memory_reservation: u64,
+    nano_cpus: u64,
+    cpu_quota: i64,
+    cpu_period: u64,
+    cpu_shares: u64,
+    cpuset_cpus: String,
+    pids_limit: i64,
+    restart_policy: Policy,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Policy {
+    name: String,
+    maximum_retry_count: u64,
+}
+
+impl Resources {
+    pub(in crate::container) fn apply(&self, wish: &mut Wish) -> Result<(), Fault> {
+        let set = |old: &mut u64, new: u64| *old = if new > 0 { new } else { *old };
+        let (limits, more) = (&mut wish.spec.limits, &mut wish.standalone);
+        set(&mut limits.memory, self.memory);
+        set(&mut limits.pids, u64::try_from(self.pids_limit).unwrap_or(PIDS_MAX));
+        set(&mut more.memory_reservation, self.memory_reservation);
+        set(&mut more.cpu_shares, self.cpu_shares);
+        match u64::try_from(self.cpu_quota) {
+            Ok(quota) => {
+                set(&mut limits.nano_cpus, quota.saturating_mul(1_000_000_000) / if self.cpu_period > 0 { self.cpu_period } else { PERIOD })
+            }
+            Err(_) => limits.nano_cpus = 0,
+        }
+        set(&mut limits.nano_cpus, self.nano_cpus);
+        if !self.cpuset_cpus.is_empty() {
+            more.cpus.clone_from(&self.cpuset_cpus);
+        }
+        if self.memory_swap != 0 {
+            more.memory_and_swap = self.memory_swap;
+        } else if self.memory > 0 && more.memory_and_swap >= 0 {
+            // Docker gives as much swap as memory.
+            more.memory_and_swap = more.memory_and_swap.max(i64::try_from(self.memory.saturating_mul(2)).unwrap_or(i64::MAX));
+        }
+        wish.restart = self.restart_policy.read()?.unwrap_or(wish.restart);
+        check(wish)
+    }
+}
+
+fn check(wish: &Wish) -> Result<(), Fault> {
+    let (memory, both) = (wish.spec.limits.memory, u64::try_from(wish.standalone.memory_and_swap).unwrap_or_default());
+    let troubles = [
+        (memory > 0 && memory < LEAST_MEMORY, "Minimum memory limit allowed is 6MB"),
+        (both > 0 && both < memory, "Minimum memoryswap limit should be larger than memory limit, see usage"),
+        (both > 0 && memory == 0, "You should always set the Memory limit when using Memoryswap limit, see usage"),
+        (wish.auto_remove && wish.restart != Restart::No, "can't create 'AutoRemove' container with restart policy"),
+    ];
+    troubles.into_iter().find(|(is_so, _)| *is_so).map_or(Ok(()), |(_, trouble)| Err(Fault::bad(trouble)))
+}
+
+impl Policy {
+    fn read(&self) -> Result<Option<Restart>, Fault> {
+        Ok(Some(match (self.name.as_str(), self.maximum_retry_count) {
+            ("", _) => return Ok(None),
+            ("on-failure", most) => Restart::OnFailure(most),
+            ("no", 0) => Restart::No,
+            ("always", 0) => Restart::Always,
+            ("unless-stopped", 0) => Restart::UnlessStopped,
+            ("no" | "always" | "unless-stopped", _) => {
+                return Err(Fault::bad("invalid restart policy: maximum retry count can only be used with 'on-failure'"));
+            }
+            (other, _) => {
+                let known = "use one of 'no', 'always', 'on-failure', or 'unless-stopped'";
+                return Err(Fault::bad(format!("invalid restart policy: unknown policy '{other}'; {known}")));
+            }
+        }))
+    }
+}

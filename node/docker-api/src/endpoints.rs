@@ -1,0 +1,82 @@
+//! Which function answers a request, and who may ask. Each noun has its table; this finds the line.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+
+use crate::engine::Engine;
+use crate::wire::{Answer, Call};
+use crate::{container, exec, image, network, swarm, system, volume};
+
+/// What a caller may do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Access {
+    /// See what there is and what happens. No file, content or key is shown.
+    Read,
+    /// Everything: as much as root on every host.
+    Full,
+}
+
+/// One call of the API.
+pub(crate) struct Endpoint {
+    pub(crate) method: &'static str,
+    /// `{id}` stands for one segment, `{name}` for an image's name, which has slashes.
+    pub(crate) path: &'static str,
+    pub(crate) needs: Access,
+    pub(crate) answer: fn(Arc<Engine>, Call) -> BoxFuture<'static, Answer>,
+}
+
+/// A table of endpoints: `GET "/containers/{id}/json" Read => inspect,` with `async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer`.
+macro_rules! endpoints {
+    ($($method:ident $path:literal $needs:ident => $answer:path,)*) => {
+        &[$($crate::endpoints::Endpoint {
+            method: stringify!($method),
+            path: $path,
+            needs: $crate::endpoints::Access::$needs,
+            answer: |engine, call| Box::pin(async move { $answer(&engine, call).await }),
+        }),*]
+    };
+}
+pub(crate) use endpoints;
+
+/// All of them.
+pub(crate) fn all() -> impl Iterator<Item = &'static Endpoint> {
+    [system::ENDPOINTS, container::ENDPOINTS, exec::ENDPOINTS, network::ENDPOINTS, volume::ENDPOINTS, image::ENDPOINTS, swarm::ENDPOINTS]
+        .into_iter()
+        .flatten()
+}
+
+/// The first endpoint that fits, and what stands in the path for its object.
+pub(crate) fn find<'a>(method: &str, path: &'a str) -> Option<(&'static Endpoint, &'a str)> {
+    all().filter(|endpoint| endpoint.method == method).find_map(|endpoint| Some((endpoint, object(endpoint.path, path)?)))
+}
+
+fn object<'a>(pattern: &str, path: &'a str) -> Option<&'a str> {
+    let Some((front, rest)) = pattern.split_once('{') else { return (pattern == path).then_some("") };
+    let (kind, back) = rest.split_once('}')?;
+    let object = path.strip_prefix(front)?.strip_suffix(back)?;
+    // A container's name may be given with the slash that it is listed with.
+    let object = object.strip_prefix('/').unwrap_or(object);
+    (!object.is_empty() && (kind == "name" || !object.contains('/'))).then_some(object)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_document_has_each_endpoint() {
+        let document = include_str!("../../../docs/docker.md");
+        let missing: Vec<String> = all().map(|it| format!("`{} {}`", it.method, it.path)).filter(|it| !document.contains(it)).collect();
+        assert!(missing.is_empty(), "{missing:?}");
+    }
+
+    #[test]
+    fn only_the_name_of_an_image_has_slashes() {
+        assert_eq!(object("/images/{name}/json", "/images/a.example/b/c:1/json"), Some("a.example/b/c:1"));
+        assert_eq!(object("/images/{name}/json", "/images/json"), None);
+        assert_eq!(object("/services/{id}", "/services/web/logs"), None);
+        assert_eq!(object("/containers/{id}/json", "/containers//web/json"), Some("web"));
+        assert_eq!((object("/info", "/info"), object("/info", "/info/")), (Some(""), None));
+    }
+}

@@ -1,0 +1,100 @@
+//! `docker events`: what happens on this host, and on a manager what happens in the cluster.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_standalone::{Event, now_ns};
+use futures::{FutureExt as _, StreamExt as _, stream};
+use serde_json::{Value, json};
+
+use crate::engine::Engine;
+use crate::swarm;
+use crate::wire::{Answer, Call, Filters, go, reply};
+
+/// Filters that name one thing, by its kind.
+const KINDS: [&str; 10] = ["container", "image", "network", "volume", "service", "node", "secret", "config", "daemon", "plugin"];
+
+pub(crate) async fn events(engine: &Arc<Engine>, call: Call) -> Answer {
+    let filters = call.filters(&[KINDS.as_slice(), &["type", "event", "label", "scope"]].concat())?;
+    let (since, until) = (call.moment("since")?, call.moment("until")?);
+    // `since=0` asks for all that is known.
+    let since = since.or((!call.text("since").is_empty() || until.is_some()).then_some(1));
+    let own = engine
+        .journal
+        .follow(since)
+        .take_while(move |event| std::future::ready(event.as_ref().is_none_or(|event| until.is_none_or(|until| event.at_ns <= until))));
+    let own = own.map(|event| event.map(|event| Arc::new(shown(&event)))).boxed();
+    let own = match until {
+        // What is there comes before the end, also when that is past.
+        Some(until) => {
+            stream::select_with_strategy(own.map(Some), end(until).into_stream().map(|()| None), |(): &mut ()| stream::PollNext::Left)
+                .take_while(|event| std::future::ready(event.is_some()))
+                .map(Option::flatten)
+                .boxed()
+        }
+        None => own,
+    };
+    let is_wanted = filters.allows("scope", |scope| scope == "swarm")
+        && filters.allows("type", |kind| !["container", "image", "volume"].contains(&kind));
+    let clusters = if is_wanted { swarm::events::follow(engine, since, until).await } else { stream::empty().boxed() };
+    let chosen = stream::select(own, clusters.map(Some))
+        .filter(move |event| std::future::ready(event.as_ref().is_none_or(|event| is_chosen(&filters, event))));
+    // The connection is cut: nobody may take what he has for all that happened.
+    reply::stream(
+        reply::JSON,
+        chosen.map(|event| event.map(|event| reply::line(&event)).ok_or_else(|| io::Error::other("its reader is too slow"))),
+    )
+}
+
+async fn end(until_ns: u64) {
+    tokio::time::sleep(Duration::from_nanos(until_ns.saturating_sub(now_ns()))).await;
+}
+
+fn shown(event: &Event) -> Value {
+    let shown = json!({
+        "Type": event.kind, "Action": event.action, "Actor": { "ID": event.id, "Attributes": event.attributes }, "scope": "local",
+        "time": event.at_ns / 1_000_000_000, "timeNano": event.at_ns,
+    });
+    let old = json!({ "status": event.action, "id": event.id, "from": event.attributes.get("image") });
+    if ["container", "image"].contains(&event.kind) { go::overlaid(shown, &old) } else { shown }
+}
+
+fn is_chosen(filters: &Filters, event: &Value) -> bool {
+    let (actor, action) = (&event["Actor"], event["Action"].as_str().unwrap_or_default());
+    let begins = |value: &Value, front: &str| value.as_str().is_some_and(|text| text.starts_with(front));
+    let is_it = |wanted: &str| begins(&actor["ID"], wanted) || actor["Attributes"]["name"] == wanted;
+    let is_image = |wanted: &str| {
+        actor["Attributes"]["image"]
+            .as_str()
+            .is_some_and(|image| image == wanted || image.strip_prefix(wanted).is_some_and(|tag| tag.starts_with(':')))
+    };
+    let has_labels = || filters.allows_labels(&go::read::<BTreeMap<String, String>>(&actor["Attributes"]).unwrap_or_default());
+    filters.allows("type", |kind| event["Type"] == kind)
+        && filters.allows("scope", |scope| event["scope"] == scope)
+        && filters.allows("event", |wanted| action == wanted || action.split(':').next() == Some(wanted))
+        && KINDS
+            .iter()
+            .all(|kind| filters.allows(kind, |wanted| event["Type"] == *kind && is_it(wanted) || *kind == "image" && is_image(wanted)))
+        && (filters.values("label").is_empty() || has_labels())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filter_finds_an_event_by_what_people_call_it() {
+        let attributes = [("name", "web"), ("image", "nginx:1"), ("a", "b")].map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        let event =
+            shown(&Event { at_ns: 1, kind: "container", action: "health_status: healthy".to_owned(), id: "abc".to_owned(), attributes });
+        let takes = |key: &str, value: &str| is_chosen(&Filters::read(&json!({ key: [value] }).to_string(), &[key]).unwrap(), &event);
+        for (key, value) in [("event", "health_status"), ("container", "ab"), ("container", "web"), ("image", "nginx"), ("label", "a=b")] {
+            assert!(takes(key, value), "{key}={value}");
+        }
+        for (key, value) in [("event", "health"), ("network", "web"), ("image", "ngin"), ("label", "a=c"), ("scope", "swarm")] {
+            assert!(!takes(key, value), "{key}={value}");
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Networks: this host's own, `host` and `none`, and the cluster's, in one list. A worker knows those in which it has plain containers.
+
+pub(crate) mod endpoint;
+mod own;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cluster_standalone::{BRIDGE, now_ns};
+use http::StatusCode;
+use serde_json::{Value, json};
+
+use crate::endpoints::{Endpoint, endpoints};
+use crate::engine::Engine;
+use crate::swarm;
+use crate::wire::{Answer, Call, Fault, Filters, go, reply};
+
+pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
+    GET "/networks" Read => list,
+    GET "/networks/" Read => list,
+    POST "/networks/create" Full => create,
+    POST "/networks/prune" Full => prune,
+    GET "/networks/{id}" Read => inspect,
+    DELETE "/networks/{id}" Full => remove,
+    POST "/networks/{id}/connect" Full => connect,
+    POST "/networks/{id}/disconnect" Full => disconnect,
+};
+
+const BUILT_IN: [&str; 3] = [BRIDGE, "host", "none"];
+
+async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
+    let filters = call.filters(&["dangling", "driver", "id", "label", "name", "scope", "type"])?;
+    let dangling = filters.flag("dangling")?;
+    let mut all = own::all(engine);
+    match overlays(engine).await {
+        Ok(overlays) => all.extend(overlays),
+        // This host's containers need no manager. Who asks for the cluster's alone must not take none for the answer.
+        Err(fault) if !filters.allows("scope", |scope| scope == "local") || !filters.allows("driver", |driver| driver == BRIDGE) => {
+            return Err(fault);
+        }
+        Err(_) => {}
+    }
+    all.retain(|network| is_chosen(&filters, network) && dangling.is_none_or(|dangling| dangling == is_unused(network)));
+    all.iter_mut().for_each(|network| network["Containers"] = json!({}));
+    reply::json(&Value::Array(all))
+}
+
+/// The cluster's, each with the containers of this host.
+async fn overlays(engine: &Engine) -> Result<Vec<Value>, Fault> {
+    let mut all = swarm::networks::list(engine).await?;
+    for here in own::of_cluster(engine).await {
+        match all.iter_mut().find(|network| network["Id"] == here["Id"]) {
+            Some(network) => network["Containers"] = here["Containers"].clone(),
+            None => all.push(here),
+        }
+    }
+    Ok(all)
+}
+
+fn is_chosen(filters: &Filters, network: &Value) -> bool {
+    let text = |key: &str| network[key].as_str().unwrap_or_default();
+    let labels: BTreeMap<String, String> = go::read(&network["Labels"]).unwrap_or_default();
+    filters.allows_labels(&labels)
+        && filters.allows("name", |part| text("Name").contains(part.trim_start_matches('^').trim_end_matches('$')))
+        && filters.allows("id", |part| text("Id").starts_with(part))
+        && filters.allows("driver", |driver| driver == text("Driver"))
+        && filters.allows("scope", |scope| scope == text("Scope"))
+        && filters.allows("type", |kind| (kind == "builtin") == BUILT_IN.contains(&text("Name")))
+}
+
+/// Who uses one of the cluster's is not known here.
+fn is_unused(network: &Value) -> bool {
+    network["Scope"] == "local" && !BUILT_IN.iter().any(|name| network["Name"] == *name) && !go::is_set(&network["Containers"])
+}
+
+/// The one with an id, a name, or an id that begins so. The managers are asked only when this host has none.
+async fn find(engine: &Engine, reference: &str, scope: &str) -> Result<Value, Fault> {
+    let among = |all: Vec<Value>| {
+        let begun =
+            all.iter().filter(|network| !reference.is_empty() && network["Id"].as_str().is_some_and(|id| id.starts_with(reference)));
+        let only = Some(begun.collect::<Vec<_>>()).filter(|begun| begun.len() == 1).map(|begun| begun[0]);
+        all.iter().find(|network| network["Name"] == reference).or(only).cloned()
+    };
+    let found = match among(own::all(engine)).filter(|own| ["", "local"].contains(&scope) || own["Id"].as_str().and_then(mode_of).is_some())
+    {
+        None if scope != "local" => {
+            among(overlays(engine).await.or_else(|fault| if scope.is_empty() { Ok(Vec::new()) } else { Err(fault) })?)
+        }
+        found => found,
+    };
+    found.ok_or_else(|| Fault::missing(format!("network {reference} not found")))
+}
+
+/// `host` or `none` by its id. Services take these too.
+pub(crate) fn mode_of(id: &str) -> Option<&'static str> {
+    ["host", "none"].into_iter().find(|name| own::built_in(name).id() == id)
+}
+
+async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
+    reply::json(&find(engine, &call.object, call.text("scope")).await?)
+}
+
+async fn create(engine: &Arc<Engine>, mut call: Call) -> Answer {
+    let body = Value::Object(call.json().await?);
+    let name = body["Name"].as_str().unwrap_or_default();
+    if BUILT_IN.contains(&name) {
+        return Err(Fault::new(StatusCode::FORBIDDEN, format!("{name} is a pre-defined network and cannot be created")));
+    }
+    let (id, warning) = match body["Driver"].as_str().unwrap_or_default() {
+        "overlay" => (swarm::networks::create(engine, &body).await?, String::new()),
+        "" | BRIDGE => own::create(engine.plain()?, &body).await?,
+        other => {
+            return Err(Fault::missing(format!(
+                "plugin {other:?} not found: a network is `bridge` for this host, or `overlay` for the cluster"
+            )));
+        }
+    };
+    reply::created(&json!({ "Id": id, "Warning": warning }))
+}
+
+async fn remove(engine: &Arc<Engine>, call: Call) -> Answer {
+    let network = find(engine, &call.object, "").await?;
+    let (id, name) = (network["Id"].as_str().unwrap_or_default(), network["Name"].as_str().unwrap_or_default());
+    if network["Scope"] != "local" {
+        swarm::networks::remove(engine, id).await?;
+    } else if BUILT_IN.contains(&name) {
+        return Err(Fault::new(StatusCode::FORBIDDEN, format!("{name} is a pre-defined network and cannot be removed")));
+    } else {
+        engine.plain()?.remove_network(&engine.plain()?.network(id)?).await?;
+    }
+    reply::done()
+}
+
+async fn prune(engine: &Arc<Engine>, call: Call) -> Answer {
+    let (plain, filters) = (engine.plain()?, call.filters(&["label", "label!", "until"])?);
+    let (until, mut deleted) = (filters.until(now_ns())?, Vec::new());
+    for network in plain.networks().into_iter().filter(|network| network.created_ns < until && filters.allows_labels(&network.labels)) {
+        // One that is in use stays.
+        deleted.extend(plain.remove_network(&network).await.map(|()| network.name));
+    }
+    reply::json(&json!({ "NetworksDeleted": deleted }))
+}
+
+async fn connect(engine: &Arc<Engine>, mut call: Call) -> Answer {
+    let (plain, body) = (engine.plain()?, Value::Object(call.json().await?));
+    let container = plain.find(body["Container"].as_str().unwrap_or_default()).await?;
+    // The answer has no place for a warning.
+    if let Some(key) = endpoint::unheeded(&body["EndpointConfig"]).next() {
+        return Err(Fault::refused(format!("{key} would have no effect here: leave it out")));
+    }
+    plain.connect(&container, endpoint::read(engine, &call.object, &body["EndpointConfig"]).await?).await?;
+    reply::empty(StatusCode::OK)
+}
+
+async fn disconnect(engine: &Arc<Engine>, mut call: Call) -> Answer {
+    let (plain, body) = (engine.plain()?, Value::Object(call.json().await?));
+    let container = plain.find(body["Container"].as_str().unwrap_or_default()).await?;
+    let by_id = container.wish.endpoints.iter().find(|endpoint| endpoint.network.to_string() == call.object).map(|its| its.name.clone());
+    let name = if let Some(name) = by_id { name } else { endpoint::read(engine, &call.object, &Value::Null).await?.name };
+    plain.disconnect(&container, &name).await?;
+    reply::empty(StatusCode::OK)
+}

@@ -1,0 +1,98 @@
+//! A container in a network, read from and written as docker's `EndpointSettings`.
+
+use cluster_standalone::{BRIDGE, Container, Endpoint, Plain, meant};
+use cluster_types::{NetworkId, NetworkMode, Subnet};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use super::own;
+use crate::engine::Engine;
+use crate::wire::{Fault, go};
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Asked {
+    aliases: Vec<String>,
+    links: Vec<String>,
+    #[serde(rename = "IPAMConfig")]
+    ipam: Fixed,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Fixed {
+    #[serde(rename = "IPv4Address")]
+    address: String,
+}
+
+/// The place in a network that a client asks for. One that is not there may be there at the start.
+pub(crate) async fn read(engine: &Engine, reference: &str, settings: &Value) -> Result<Endpoint, Fault> {
+    let Asked { aliases, links, ipam } = go::read(settings)?;
+    let fixed = Some(&ipam.address).filter(|text| !text.is_empty()).map(|text| text.parse()).transpose();
+    let fixed = fixed.map_err(|_| Fault::bad(format!("invalid IPv4 address: {}", ipam.address)))?;
+    let reference = if reference == "default" { BRIDGE } else { reference };
+    let (network, name) = match engine.plain()?.network(reference) {
+        Ok(network) => (network.key, network.name),
+        Err(_) => of_cluster(engine, reference).await?,
+    };
+    Ok(Endpoint { network, name, aliases, links, fixed })
+}
+
+/// The id and the name of a network of the cluster, as far as this host knows them. A worker asks the managers at the start.
+async fn of_cluster(engine: &Engine, reference: &str) -> Result<(NetworkId, String), Fault> {
+    if let Some(network) = meant(&engine.plain()?.borrowed(), reference) {
+        return Ok((network.id, network.name.clone()));
+    }
+    let found = super::find(engine, reference, "swarm").await.unwrap_or_default();
+    let id = found["Id"].as_str().and_then(|id| id.parse().ok());
+    Ok((id.unwrap_or(NetworkId::from_bits(0)), found["Name"].as_str().unwrap_or(reference).to_owned()))
+}
+
+/// Those of a container, by their networks' names.
+pub(crate) fn all(plain: &Plain, container: &Container) -> Map<String, Value> {
+    let built_in = |name: &str| vec![(name.to_owned(), shown(container, NetworkId::from_bits(0), own::built_in(name).id(), None))];
+    let own = container.wish.endpoints.iter().map(|endpoint| {
+        let network = plain.network(&endpoint.name).ok().filter(|network| network.key == endpoint.network);
+        let of_cluster = || plain.cluster_network(endpoint.network).map(|view| (view.id.to_string(), Some(view.subnet)));
+        let (id, subnet) = network.map(|network| (network.id(), network.subnet)).or_else(of_cluster).unwrap_or_default();
+        (endpoint.name.clone(), go::overlaid(shown(container, endpoint.network, id, subnet), &asked(container, endpoint)))
+    });
+    let of_task = container.state.addresses.iter().filter_map(|has| plain.cluster_network(has.network));
+    let all = match container.wish.spec.network {
+        NetworkMode::Host => built_in("host"),
+        NetworkMode::None => built_in("none"),
+        NetworkMode::Service(_) => Vec::new(),
+        NetworkMode::Default if container.is_task => {
+            of_task.map(|view| (view.name, shown(container, view.id, view.id.to_string(), Some(view.subnet)))).collect()
+        }
+        NetworkMode::Default => own.collect(),
+    };
+    all.into_iter().collect()
+}
+
+fn shown(container: &Container, network: NetworkId, id: String, subnet: Option<Subnet>) -> Value {
+    let (address, text) =
+        (container.address(network), |address: Option<std::net::Ipv4Addr>| address.map(|address| address.to_string()).unwrap_or_default());
+    let subnet = address.and(subnet);
+    json!({
+        "IPAMConfig": null, "Links": null, "Aliases": null, "DNSNames": null, "DriverOpts": null, "MacAddress": "", "NetworkID": id,
+        "EndpointID": address.map_or("", |_| &container.id), "Gateway": text(subnet.and_then(|subnet| subnet.address(1))), "IPAddress": text(address),
+        "IPPrefixLen": subnet.map_or(0, Subnet::prefix), "IPv6Gateway": "", "GlobalIPv6Address": "", "GlobalIPv6PrefixLen": 0,
+    })
+}
+
+fn asked(container: &Container, endpoint: &Endpoint) -> Value {
+    let given = |words: &[String]| if words.is_empty() { Value::Null } else { json!(words) };
+    let mut names = vec![container.wish.name.as_str()];
+    names.extend(endpoint.aliases.iter().map(String::as_str).filter(|alias| *alias != container.wish.name).chain([container.short_id()]));
+    json!({
+        "Aliases": given(&endpoint.aliases), "Links": given(&endpoint.links), "DNSNames": (endpoint.name != BRIDGE).then_some(names),
+        "IPAMConfig": endpoint.fixed.map(|address| json!({ "IPv4Address": address })),
+    })
+}
+
+/// What a client has asked of a place in a network, and does not get.
+pub(crate) fn unheeded(settings: &Value) -> impl Iterator<Item = &'static str> {
+    let paths = ["/MacAddress", "/DriverOpts", "/GwPriority", "/IPAMConfig/IPv6Address", "/IPAMConfig/LinkLocalIPs"];
+    paths.into_iter().filter(|path| settings.pointer(path).is_some_and(go::is_set)).filter_map(|path| path.rsplit('/').next())
+}

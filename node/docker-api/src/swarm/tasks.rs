@@ -1,0 +1,175 @@
+//! Tasks: list and inspect, each with the spec that it was made from.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cluster_api::pb;
+use cluster_client::{Client, NetworkView, NodeView, Noun, ServiceView, TaskView};
+use cluster_types::{DesiredState, Service, ServiceId, ServiceMode, ServiceSpec, Task, TaskSpec, TaskState, Version};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use serde_json::{Value, json};
+
+use super::memory::{self, Moment};
+use super::networks;
+use super::spec::Written;
+use crate::engine::Engine;
+use crate::wire::{Answer, Call, Fault, Filters, reply};
+
+const FILTERS: [&str; 8] = ["id", "name", "label", "service", "node", "desired-state", "runtime", UP_TO_DATE];
+/// By this the docker command asks for the tasks that its progress is made of.
+const UP_TO_DATE: &str = "_up-to-date";
+/// Specs that are fetched at the same time.
+const FETCHES: usize = 16;
+
+pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
+    let question = format!("tasks {}", call.text("filters"));
+    memory::answer(engine, question, |moment| async move { Box::pin(listed(&moment, &call.filters(&FILTERS)?)).await }).await
+}
+
+async fn listed(moment: &Moment, filters: &Filters) -> Result<Bytes, Fault> {
+    let is_progress = filters.flag(UP_TO_DATE)? == Some(true);
+    let mut services: Vec<ServiceView> = named(&moment.client, filters.values("service")).await?;
+    let nodes: Vec<NodeView> = named(&moment.client, filters.values("node")).await?;
+    let mut request = pb::ListTasksRequest::default();
+    if let [only] = &services[..] {
+        request.service = only.service.id.to_string();
+    }
+    if let [only] = &nodes[..] {
+        request.node = only.node.id.to_string();
+    }
+    let mut tasks = moment.client.tasks(request).await?;
+    tasks.retain(|view| services.is_empty() || services.iter().any(|of| of.service.id == view.task.service));
+    tasks.retain(|view| nodes.is_empty() || nodes.iter().any(|of| Some(of.node.id) == view.task.node));
+    let around = Around::of(moment, &tasks).await?;
+    tasks.retain(|view| fits(view, around.spec(&view.task), filters));
+    if is_progress {
+        services = if services.is_empty() { moment.client.all().await? } else { services };
+        let by_id: BTreeMap<ServiceId, &Service> = services.iter().map(|view| (view.service.id, &view.service)).collect();
+        tasks.retain(|view| {
+            by_id.get(&view.task.service).is_some_and(|service| is_up_to_date(&view.task, around.spec(&view.task), service))
+        });
+    }
+    if !is_progress {
+        return Ok(memory::list(tasks.iter().map(|view| around.shown(view))));
+    }
+    let forgotten = services.iter().flat_map(|service| forgotten(service, &tasks));
+    Ok(memory::list(tasks.iter().map(|view| counted(around.shown(view), &view.task)).chain(forgotten)))
+}
+
+/// The docker command counts the slots of a job from 0.
+fn counted(mut shown: Value, task: &Task) -> Value {
+    if task.iteration > 0 && task.slot > 0 {
+        shown["Slot"] = json!(task.slot - 1);
+    }
+    shown
+}
+
+async fn named<N: Noun>(client: &Client, references: &[String]) -> Result<Vec<N>, Fault> {
+    let mut found = Vec::new();
+    for reference in references {
+        found.push(memory::one(client, reference).await?);
+    }
+    Ok(found)
+}
+
+/// A task is found by the labels of its service, as the tasks of a stack are.
+fn fits(view: &TaskView, spec: Option<&ServiceSpec>, filters: &Filters) -> bool {
+    let task = &view.task;
+    filters.allows("id", |id| task.id.to_string().starts_with(id))
+        && filters.allows("name", |name| format!("{}.{}", view.name(), task.id).starts_with(name))
+        && filters.allows("desired-state", |state| state.eq_ignore_ascii_case(task.desired.word()))
+        && filters.allows("runtime", |runtime| runtime == "container")
+        && filters.allows_labels(spec.map_or(&BTreeMap::new(), |spec| &spec.labels))
+}
+
+/// Whether no update will replace it. Whether its node meets other constraints the managers judge: it does if it is left when they are done.
+fn is_up_to_date(task: &Task, made_from: Option<&ServiceSpec>, service: &Service) -> bool {
+    let (new, is_current) = (&*service.spec, task.spec_version == service.spec_version);
+    let Some(old) = made_from.filter(|_| !is_current) else { return is_current };
+    let is_under_way = service.update.as_ref().is_some_and(|update| !update.state.is_completed());
+    let TaskSpec { container, reservation, limits, generic, network, force_update, placement, .. } = &new.task;
+    (container, reservation, limits) == (&old.task.container, &old.task.reservation, &old.task.limits)
+        && (generic, network, force_update) == (&old.task.generic, &old.task.network, &old.task.force_update)
+        && new.task.network_ids().eq(old.task.network_ids())
+        && new.host_ports().eq(old.host_ports())
+        && (placement.constraints == old.task.placement.constraints || !is_under_way)
+}
+
+/// The managers keep a count of a large job's tasks that completed, and only the last of these. The docker command counts tasks.
+fn forgotten(view: &ServiceView, tasks: &[TaskView]) -> impl Iterator<Item = Value> + use<> {
+    let service = &view.service;
+    let run = service.job.as_ref().filter(|_| matches!(service.spec.mode, ServiceMode::ReplicatedJob { .. })).map(|job| job.iteration);
+    let is_of_run = |task: &&Task| task.service == service.id && Some(task.iteration) == run && task.desired != DesiredState::Remove;
+    let kept = || tasks.iter().map(|view| &view.task).filter(is_of_run);
+    let slots = |is_taken: fn(&&Task) -> bool| kept().filter(is_taken).map(|task| task.slot).collect::<BTreeSet<u64>>();
+    let (taken, completed) = (slots(|_| true), slots(|task| task.status.state == TaskState::Complete));
+    let count = usize::try_from(run.map_or(0, |_| view.completions.0)).unwrap_or_default().saturating_sub(completed.len());
+    let (service, status) = (service.id.to_string(), json!({ "State": TaskState::Complete }));
+    (1..).filter(move |slot| !taken.contains(slot)).take(count).map(move |slot| {
+        json!({ "ServiceID": service, "Slot": slot - 1, "JobIteration": { "Index": run }, "DesiredState": "complete", "Status": status })
+    })
+}
+
+pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
+    memory::answer(engine, format!("task {}", call.object), |moment| async move {
+        let view = one(&moment.client, &call.object).await?;
+        Ok(reply::line(&Around::of(&moment, std::slice::from_ref(&view)).await?.shown(&view)))
+    })
+    .await
+}
+
+/// The one task that a reference means.
+pub(super) async fn one(client: &Client, reference: &str) -> Result<TaskView, Fault> {
+    let missing = || Fault::missing(format!("task {reference:.128} not found"));
+    match client.tasks(pb::ListTasksRequest { reference: reference.to_owned(), ..Default::default() }).await.map_err(Fault::from) {
+        Err(fault) if fault.status == 404 => Err(missing()),
+        found => found?.pop().ok_or_else(missing),
+    }
+}
+
+/// What docker has in a task, and we beside it.
+struct Around<'a> {
+    specs: BTreeMap<(ServiceId, Version), Option<Arc<Written>>>,
+    networks: &'a [NetworkView],
+}
+
+impl<'a> Around<'a> {
+    async fn of(moment: &'a Moment, tasks: &[TaskView]) -> Result<Self, Fault> {
+        let keys: BTreeSet<_> = tasks.iter().map(|view| (view.task.service, view.task.spec_version)).collect();
+        let fetches: Vec<_> = keys.iter().map(|(service, version)| moment.spec(*service, *version)).collect();
+        let specs: Vec<_> = stream::iter(fetches).buffered(FETCHES).boxed().try_collect().await?;
+        Ok(Self { specs: keys.into_iter().zip(specs).collect(), networks: moment.networks().await? })
+    }
+
+    fn written(&self, task: &Task) -> Option<&Written> {
+        self.specs.get(&(task.service, task.spec_version))?.as_deref()
+    }
+
+    fn spec(&self, task: &Task) -> Option<&ServiceSpec> {
+        self.written(task).map(|written| &*written.spec)
+    }
+
+    fn shown(&self, view: &TaskView) -> Value {
+        let (mut shown, task) = (view.inspect(), &view.task);
+        let image_alone = || json!({ "ContainerSpec": { "Image": view.image } });
+        shown["Spec"] = self.written(task).map_or_else(image_alone, |written| written.json["TaskTemplate"].clone());
+        shown["Labels"] = json!({});
+        // Clients make the name themselves, and docker's has the id in it.
+        shown.as_object_mut().and_then(|shown| shown.remove("Name"));
+        if let Some(granted) = shown.as_object_mut().and_then(|shown| shown.remove("AssignedGenericResources")) {
+            shown["GenericResources"] = granted;
+        }
+        if task.status.container.is_some() {
+            let container = &mut shown["Status"]["ContainerStatus"];
+            container["ContainerID"] = json!(cluster_standalone::container_id(task.id));
+            container["ExitCode"] = json!(container["ExitCode"].as_i64().unwrap_or_default());
+        }
+        for (at, has) in task.addresses.iter().enumerate() {
+            if let Some(network) = self.networks.iter().find(|view| view.network.id == has.network) {
+                shown["NetworksAttachments"][at]["Network"] = networks::of_task(network);
+            }
+        }
+        shown
+    }
+}

@@ -1,0 +1,124 @@
+//! What a client asks of the daemon as a whole: whether it is there, and what it is.
+
+use std::sync::Arc;
+
+use cluster_standalone::{Phase, now_ns};
+use cluster_types::LogDriver;
+use http::HeaderValue;
+use serde_json::{Value, json};
+
+use crate::endpoints::{Endpoint, endpoints};
+use crate::engine::Engine;
+use crate::wire::{Answer, Call, Fault, Version, go, reply};
+use crate::{disk_usage, events, swarm};
+
+pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
+    HEAD "/_ping" Read => ping,
+    GET "/_ping" Read => ping,
+    GET "/version" Read => version,
+    GET "/info" Read => info,
+    GET "/events" Read => events::events,
+    GET "/system/df" Read => disk_usage::disk_usage,
+    GET "/plugins" Read => plugins,
+    GET "/plugins/{name}/json" Read => plugin,
+    POST "/plugins/{name}" Full => refuse_plugin,
+    GET "/plugins/privileges" Full => refuse_plugin,
+};
+
+/// As Go names it.
+pub(crate) const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
+/// The Engine whose API this is. Some clients go by this number, and not by that of the API.
+const ENGINE: &str = "28.2.2";
+
+/// What this host has.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Machine {
+    pub(crate) cpus: u64,
+    /// Bytes.
+    pub(crate) memory: u64,
+}
+
+impl Machine {
+    pub(crate) fn read() -> Self {
+        let kilobytes = setting("/proc/meminfo", "MemTotal:").split_whitespace().next().and_then(|number| number.parse::<u64>().ok());
+        Self { cpus: std::thread::available_parallelism().map_or(1, |cpus| cpus.get() as u64), memory: kilobytes.unwrap_or_default() << 10 }
+    }
+}
+
+/// The rest of the first line of a file that begins so.
+fn setting(file: &str, key: &str) -> String {
+    let text = std::fs::read_to_string(file).unwrap_or_default();
+    text.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default().trim_matches('"').to_owned()
+}
+
+fn kernel() -> String {
+    setting("/proc/sys/kernel/osrelease", "")
+}
+
+async fn ping(engine: &Arc<Engine>, _: Call) -> Answer {
+    let mut reply = reply::whole("text/plain; charset=utf-8", "OK".into());
+    for (name, value) in
+        [("swarm", swarm::state(engine).await), ("builder-version", "1"), ("cache-control", "no-cache, no-store, must-revalidate")]
+    {
+        reply.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    Ok(reply)
+}
+
+async fn version(_: &Arc<Engine>, _: Call) -> Answer {
+    let details = json!({
+        "ApiVersion": Version::OWN.to_string(), "MinAPIVersion": Version::OLDEST.to_string(), "Os": "linux", "Arch": ARCHITECTURE,
+        "KernelVersion": kernel(), "GitCommit": "", "GoVersion": "", "BuildTime": "",
+    });
+    let ours = concat!("cluster ", env!("CARGO_PKG_VERSION"));
+    let parts =
+        json!([{ "Name": "Engine", "Version": ENGINE, "Details": go::overlaid(details.clone(), &json!({ "Experimental": "false" })) }]);
+    reply::json(&go::overlaid(details, &json!({ "Version": ENGINE, "Platform": { "Name": ours }, "Components": parts })))
+}
+
+async fn info(engine: &Arc<Engine>, _: Call) -> Answer {
+    let plain = engine.plain().ok();
+    let containers = futures::future::OptionFuture::from(plain.map(|plain| plain.list())).await.unwrap_or_default();
+    let count = |is_so: fn(Phase) -> bool| containers.iter().filter(|container| is_so(container.state.phase)).count();
+    let now = json!({
+        "Containers": containers.len(), "ContainersRunning": count(|phase| phase.is_up() && phase != Phase::Paused),
+        "ContainersPaused": count(|phase| phase == Phase::Paused), "ContainersStopped": count(|phase| !phase.is_up()),
+        "Images": plain.map_or(0, |plain| plain.image_count()), "Swarm": swarm::info(engine).await, "SystemTime": go::time(now_ns()),
+        "DockerRootDir": plain.and_then(|plain| plain.runtime().volumes_dir().parent()?.to_str()).unwrap_or_default(),
+    });
+    reply::json(&go::overlaid(go::overlaid(now, &host()), &abilities()))
+}
+
+fn host() -> Value {
+    let (machine, is_unified) = (Machine::read(), std::path::Path::new("/sys/fs/cgroup/cgroup.controllers").exists());
+    json!({
+        "ID": setting("/etc/machine-id", ""), "Name": setting("/proc/sys/kernel/hostname", ""), "KernelVersion": kernel(), "OSType": "linux",
+        "OperatingSystem": setting("/etc/os-release", "PRETTY_NAME="), "Architecture": std::env::consts::ARCH, "NCPU": machine.cpus,
+        "MemTotal": machine.memory, "CgroupVersion": if is_unified { "2" } else { "1" },
+    })
+}
+
+fn abilities() -> Value {
+    let plugins =
+        json!({ "Volume": ["local"], "Network": ["bridge", "host", "null", "overlay"], "Log": LogDriver::ALL.map(LogDriver::word) });
+    json!({
+        "ServerVersion": ENGINE, "Driver": "overlay2", "DriverStatus": [], "LoggingDriver": "json-file", "Plugins": plugins, "CgroupDriver": "cgroupfs",
+        "MemoryLimit": true, "SwapLimit": true, "CpuCfsPeriod": true, "CpuCfsQuota": true, "CPUShares": true, "CPUSet": true, "PidsLimit": true,
+        "IPv4Forwarding": true, "OomKillDisable": false, "Debug": false, "Labels": [], "ExperimentalBuild": false, "Runtimes": { "runc": {} },
+        "DefaultRuntime": "runc", "LiveRestoreEnabled": true, "SecurityOptions": ["name=seccomp,profile=builtin", "name=cgroupns"],
+        "IndexServerAddress": format!("https://index.{}/v1/", cluster_types::DEFAULT_REGISTRY),
+        "RegistryConfig": { "InsecureRegistryCIDRs": ["127.0.0.0/8"], "IndexConfigs": {}, "Mirrors": [] },
+    })
+}
+
+async fn plugins(_: &Arc<Engine>, _: Call) -> Answer {
+    reply::json(&json!([]))
+}
+
+async fn plugin(_: &Arc<Engine>, call: Call) -> Answer {
+    Err(Fault::missing(format!("plugin {:?} not found", call.object)))
+}
+
+async fn refuse_plugin(_: &Arc<Engine>, _: Call) -> Answer {
+    Err(Fault::refused("there are no plugins: volumes mount NFS and CIFS by themselves, and logs go to syslog, journald, gelf or fluentd"))
+}

@@ -1,0 +1,110 @@
+//! The volumes of this host. Those that services have made are among them, and are theirs to remove.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cluster_runtime::Runtime as _;
+use cluster_standalone::{ANONYMOUS, Container, Plain, PlainError, Volume};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::endpoints::{Endpoint, endpoints};
+use crate::engine::Engine;
+use crate::wire::{Answer, Call, Fault, Version, go, reply};
+
+pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
+    GET "/volumes" Read => list,
+    POST "/volumes/create" Full => create,
+    POST "/volumes/prune" Full => prune,
+    GET "/volumes/{id}" Read => inspect,
+    DELETE "/volumes/{id}" Full => remove,
+};
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Asked {
+    name: String,
+    driver: String,
+    driver_opts: BTreeMap<String, String>,
+    labels: BTreeMap<String, String>,
+}
+
+async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
+    let (plain, filters) = (engine.plain()?, call.filters(&["dangling", "driver", "label", "name"])?);
+    let (dangling, containers) = (filters.flag("dangling")?, plain.list().await);
+    let is_chosen = |volume: &&Volume| {
+        filters.allows_labels(&volume.labels)
+            && filters.allows("name", |part| volume.name.contains(part))
+            && filters.allows("driver", |driver| driver == "local")
+            && dangling.is_none_or(|dangling| dangling == (users(&containers, volume) == 0 && !volume.is_clusters))
+    };
+    let volumes: Vec<Value> = plain.volumes().iter().filter(is_chosen).map(|volume| shown(plain, volume, &call)).collect();
+    reply::json(&json!({ "Volumes": volumes, "Warnings": null }))
+}
+
+async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
+    let plain = engine.plain()?;
+    reply::json(&shown(plain, &plain.volume(&call.object)?, &call))
+}
+
+async fn create(engine: &Arc<Engine>, mut call: Call) -> Answer {
+    let (plain, Asked { name, driver, driver_opts, labels }) = (engine.plain()?, go::read(&call.json().await?)?);
+    if !["", "local"].contains(&driver.as_str()) {
+        return Err(Fault::missing(format!("plugin {driver:?} not found: there is only `local`, which mounts NFS and CIFS with `--opt`")));
+    }
+    let volume = Volume { name, labels, options: driver_opts, ..Volume::default() };
+    let volume = plain.create_volume(if volume.name.is_empty() { volume.anonymous() } else { volume }).await?;
+    reply::created(&shown(plain, &volume, &call))
+}
+
+async fn remove(engine: &Arc<Engine>, call: Call) -> Answer {
+    match engine.plain()?.remove_volume(&call.object).await {
+        Err(PlainError::Missing(_)) if call.flag("force") => reply::done(),
+        outcome => outcome.map_err(Fault::from).and_then(|()| reply::done()),
+    }
+}
+
+async fn prune(engine: &Arc<Engine>, call: Call) -> Answer {
+    let (plain, filters) = (engine.plain()?, call.filters(&["all", "label", "label!"])?);
+    let (is_all, containers) = (filters.flag("all")?.unwrap_or(call.version < Version(42)), plain.list().await);
+    let (mut deleted, mut bytes) = (Vec::new(), 0);
+    for volume in plain.volumes().into_iter().filter(|volume| !volume.is_clusters && users(&containers, volume) == 0) {
+        if (is_all || volume.labels.contains_key(ANONYMOUS)) && filters.allows_labels(&volume.labels) {
+            let size = size(plain, &volume).await;
+            // A container may have taken it meanwhile.
+            if plain.remove_volume(&volume.name).await.is_ok() {
+                deleted.push(volume.name);
+                bytes += size;
+            }
+        }
+    }
+    reply::json(&json!({ "VolumesDeleted": deleted, "SpaceReclaimed": bytes }))
+}
+
+/// All of them with what they take of the disk.
+pub(crate) async fn with_sizes(plain: &Plain, call: &Call) -> Vec<Value> {
+    let (containers, mut all) = (plain.list().await, Vec::new());
+    for volume in plain.volumes() {
+        let usage = json!({ "UsageData": { "Size": size(plain, &volume).await, "RefCount": users(&containers, &volume) } });
+        all.push(go::overlaid(shown(plain, &volume, call), &usage));
+    }
+    all
+}
+
+fn users(containers: &[Arc<Container>], volume: &Volume) -> usize {
+    containers.iter().filter(|container| container.uses(&volume.name)).count()
+}
+
+async fn size(plain: &Plain, volume: &Volume) -> u64 {
+    plain.runtime().volume_sizes(std::slice::from_ref(&volume.name)).await.values().map(|size| size.bytes).sum()
+}
+
+/// The options of a share may have its password.
+fn shown(plain: &Plain, volume: &Volume, call: &Call) -> Value {
+    let given = |map: &BTreeMap<String, String>| if map.is_empty() { Value::Null } else { json!(map) };
+    let options = if call.access == crate::Access::Full { given(&volume.options) } else { Value::Null };
+    json!({
+        "Name": volume.name, "Driver": "local", "Scope": "local", "CreatedAt": go::time(volume.created_ns), "Labels": given(&volume.labels), "Options": options,
+        "Mountpoint": plain.volume_path(&volume.name).to_str(),
+    })
+}

@@ -1,0 +1,115 @@
+//! Why a request fails: docker's status, and a sentence. Clients act on both.
+
+use cluster_api::FieldError;
+use cluster_api::status::code;
+use cluster_client::{Cause, Exit, Failure};
+use cluster_standalone::PlainError;
+use http::StatusCode;
+
+/// What docker says on a host that is no manager. Clients look for these words.
+const NO_MANAGER: &str =
+    "This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\" to connect this node to swarm and try again.";
+
+/// See the module.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Fault {
+    pub(crate) status: StatusCode,
+    pub(crate) message: String,
+}
+
+impl Fault {
+    /// What docker says on a manager that is locked.
+    pub(crate) const LOCKED: &str =
+        "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"docker swarm unlock\" to unlock it.";
+
+    pub(crate) fn new(status: StatusCode, message: impl ToString) -> Self {
+        Self { status, message: message.to_string() }
+    }
+
+    /// The request is wrong.
+    pub(crate) fn bad(message: impl ToString) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, message)
+    }
+
+    /// What it names does not exist.
+    pub(crate) fn missing(message: impl ToString) -> Self {
+        Self::new(StatusCode::NOT_FOUND, message)
+    }
+
+    /// What it names is not in the state for it.
+    pub(crate) fn conflict(message: impl ToString) -> Self {
+        Self::new(StatusCode::CONFLICT, message)
+    }
+
+    /// Docker can do it, and we cannot. The message says what to do instead.
+    pub(crate) fn refused(message: impl ToString) -> Self {
+        Self::new(StatusCode::NOT_IMPLEMENTED, message)
+    }
+
+    /// What it names has changed since the caller saw it. Clients look for these words, and try again.
+    pub(crate) fn out_of_sequence() -> Self {
+        Self::conflict("update out of sequence")
+    }
+
+    /// Whether this host cannot speak for a cluster, whatever the managers do.
+    pub(crate) fn is_of_no_manager(&self) -> bool {
+        [NO_MANAGER, Self::LOCKED].contains(&self.message.as_str())
+    }
+
+    /// Something on this side failed.
+    pub(crate) fn failed(message: impl ToString) -> Self {
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, message)
+    }
+}
+
+impl From<Failure> for Fault {
+    fn from(failure: Failure) -> Self {
+        let code = failure.code.as_deref().unwrap_or_default();
+        let status = match failure.exit {
+            _ if code == code::NO_CLUSTER => return Self::new(StatusCode::SERVICE_UNAVAILABLE, NO_MANAGER),
+            Exit::Error if code == code::LOCKED => return Self::new(StatusCode::SERVICE_UNAVAILABLE, Self::LOCKED),
+            _ if code == code::CHANGED => return Self::out_of_sequence(),
+            _ if [code::AMBIGUOUS, code::PRECONDITION].contains(&code) => StatusCode::BAD_REQUEST,
+            Exit::Usage => StatusCode::BAD_REQUEST,
+            Exit::NotFound => StatusCode::NOT_FOUND,
+            Exit::Denied => StatusCode::FORBIDDEN,
+            Exit::Conflict => StatusCode::CONFLICT,
+            Exit::Unavailable | Exit::Timeout => StatusCode::SERVICE_UNAVAILABLE,
+            _ if failure.causes.iter().any(|cause| matches!(cause, Cause::Field(_))) => StatusCode::BAD_REQUEST,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        // Fields that are wrong are named in what happened.
+        let causes = failure.causes.iter().filter_map(|cause| match cause {
+            Cause::Words(words) => Some(words.clone()),
+            Cause::Field(field) => Some(field.to_string()).filter(|field| !failure.what.contains(field)),
+        });
+        let said: Vec<String> = std::iter::once(failure.what.clone()).chain(causes).collect();
+        let fixes: String = failure.fixes.iter().map(|fix| format!("\nfix: {fix}")).collect();
+        Self::new(status, said.join(": ") + &fixes)
+    }
+}
+
+impl From<tonic::Status> for Fault {
+    fn from(status: tonic::Status) -> Self {
+        Failure::from(status).into()
+    }
+}
+
+impl From<FieldError> for Fault {
+    fn from(error: FieldError) -> Self {
+        Self::bad(error)
+    }
+}
+
+impl From<PlainError> for Fault {
+    fn from(error: PlainError) -> Self {
+        let status = match error {
+            PlainError::Invalid(_) => StatusCode::BAD_REQUEST,
+            PlainError::Missing(_) => StatusCode::NOT_FOUND,
+            PlainError::Conflict(_) => StatusCode::CONFLICT,
+            PlainError::Forbidden(_) => StatusCode::FORBIDDEN,
+            PlainError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        Self::new(status, error)
+    }
+}
