@@ -1,4 +1,4 @@
-//! The command line as a whole: the options before the command, and the commands.
+//! The top-level command-line definition: global options and subcommands.
 
 use std::path::PathBuf;
 
@@ -13,24 +13,36 @@ use crate::commands::{
 use crate::setup::Successor;
 use crate::target::{Said, environment};
 
-/// Runs containers on many hosts: services that are kept running, scaled and healed.
+/// Deploy, scale and manage containers on a cluster of Linux hosts
 #[derive(Debug, Parser)]
 #[command(name = "cluster", version, propagate_version = true, subcommand_required = true, arg_required_else_help = true)]
-#[command(
-    after_help = "Exit codes: 0 done, 1 error, 2 usage, 3 not found, 4 denied, 5 conflict, 6 no node fits, 7 tasks fail, 8 rolled back, 9 timeout, \
-    75 no leader (what is printed may be old) or no daemon: try again."
-)]
+#[command(after_help = "\
+Exit codes:
+  0   Success
+  1   General error
+  2   Invalid usage
+  3   Not found
+  4   Permission denied
+  5   Conflict
+  6   No node can run the tasks
+  7   Tasks are failing
+  8   The update was rolled back
+  9   Timed out
+  75  No leader (output may be stale) or no daemon; retry later")]
 pub(crate) struct Arguments {
-    /// Daemon or manager to talk to: unix:///PATH, ssh://USER@HOST or HOST:PORT [default: unix:///run/cluster/api.sock] [env: CLUSTER_HOST=]
+    /// Daemon or manager to connect to: unix:///PATH, ssh://USER@HOST or HOST:PORT [default:
+    /// unix:///run/cluster/api.sock] [env: CLUSTER_HOST=]
     #[arg(short = 'H', value_name = "HOST", global = true)]
     host: Option<Host>,
-    // Docker's long form; only before the command, where `service create --host` has another meaning.
+    // Not global, because `service create --host` has a different meaning.
+    /// Long form of -H, as in Docker; only valid before the subcommand
     #[arg(long = "host", id = "long_host", hide = true)]
     long_host: Option<Host>,
-    /// Context that says where the cluster is; else the one in use counts [env: CLUSTER_CONTEXT=]
+    /// Context to use instead of the current one [env: CLUSTER_CONTEXT=]
     #[arg(long, value_name = "NAME", global = true)]
     context: Option<String>,
-    /// Data directory of the daemon whose certificate is shown to a manager [default: /var/lib/cluster]
+    /// Daemon data directory with the node certificate for authenticating to a manager [default:
+    /// /var/lib/cluster]
     #[arg(long, value_name = "DIR", env = "CLUSTER_IDENTITY", global = true)]
     pub(crate) identity: Option<PathBuf>,
     #[command(subcommand)]
@@ -38,7 +50,7 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    /// What can be said without a daemon: fails when something was asked for that is not honoured yet.
+    /// Returns an error if an unsupported flag was given. Does not contact the daemon.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         match &self.command {
             Command::Service(service) => service.check(),
@@ -47,146 +59,146 @@ impl Arguments {
         }
     }
 
-    /// Where the commands go, as far as anybody said it.
+    /// Returns the host or context selected by flags or environment variables, if any.
     pub(crate) fn said(&self) -> Result<Said, Failure> {
         let host = self.long_host.clone().or_else(|| self.host.clone());
         Said::by(host, self.context.clone(), environment)
     }
 }
 
-/// The commands.
+/// The top-level subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Make a new cluster with this host as its first manager
+    /// Create a cluster with this host, or a remote host, as its first manager
     Init(init::Init),
-    /// Make this host a node of a cluster
+    /// Join this host to a cluster
     Join(join::Join),
-    /// Take this host out of its cluster
+    /// Remove this host from its cluster
     Leave(leave::Leave),
-    /// Take everything of cluster away from hosts, but volumes
+    /// Uninstall cluster from hosts, keeping their volumes
     Uninstall(uninstall::Uninstall),
-    /// Bring a new build to every host, one after the other; containers go on
+    /// Upgrade the nodes one at a time, without stopping containers
     Upgrade(upgrade::Upgrade),
-    /// Write the cluster's whole state into a file
+    /// Back up the cluster state to a file (no volume data or image content)
     Backup(backup::Backup),
-    /// Go on with this host as the only manager, when a majority of them is gone for good
+    /// Recover from a permanent loss of quorum, or restore a backup
     Recover(recover::Recover),
-    /// Print what another host needs to join
+    /// Print or rotate the token for joining the cluster
     #[command(name = "join-token")]
     JoinToken(join_token::JoinToken),
-    /// Change settings of the cluster as a whole
+    /// Update cluster-wide settings
     Update(update::Update),
-    /// Let the manager of this host go on, which is locked since it was started (autolock)
+    /// Unlock this manager after a restart (autolock)
     Unlock(unlock::Unlock),
-    /// Print the key that managers are unlocked with
+    /// Print or rotate the key that unlocks managers
     #[command(name = "unlock-key")]
     UnlockKey(unlock_key::UnlockKey),
-    /// Show this host's daemon and its cluster
+    /// Show the status of this node and its cluster
     Status(status::Status),
-    /// Check a host and the network of its containers, and print the fix for each failure
+    /// Diagnose a host and its container network, and suggest fixes
     Doctor(doctor::Doctor),
-    /// Nodes: the hosts of the cluster
+    /// Manage nodes
     #[command(subcommand)]
     Node(node::Node),
-    /// Services: what runs, and how many of it
+    /// Manage services
     #[command(subcommand)]
     Service(service::Service),
-    /// Updates that are under way
+    /// Monitor, pause, resume and promote rolling updates
     #[command(subcommand)]
     Rollout(rollout::Rollout),
-    /// Show the verdict of every node on a task or service, and what would make it fit
+    /// Explain why a task, service or route is not working, and how to fix it
     Why(why::Why),
-    /// Follow what happens in the cluster, or print what did
+    /// Stream cluster events, or list past events
     Events(events::Events),
-    /// Spread running tasks evenly over the nodes
+    /// Redistribute running tasks evenly across the nodes
     Rebalance(rebalance::Rebalance),
-    /// Change how many tasks services have (short for service scale)
+    /// Scale services (short for `service scale`)
     Scale(service::scale::Scale),
-    /// Show what nodes, services or tasks use of processors, memory, network and disks
+    /// Show the CPU, memory, network and disk usage of nodes, services or tasks
     Top(top::Top),
-    /// Show what containers use, on whatever host they are, again and again
+    /// Show live resource usage of containers on all nodes
     Stats(stats::Stats),
-    /// Run a command in a container, on whatever host it is
+    /// Run a command in a running container on any node
     Exec(exec::Exec),
-    /// See what a container prints from now on, and type to it
+    /// Attach to the input and output of a running container
     Attach(attach::Attach),
-    /// Copy files into or out of a container
+    /// Copy files between a container and this host
     Cp(cp::Cp),
-    /// Make an image of what a container has changed of its own
+    /// Create an image from a container's changes
     Commit(Box<commit::Commit>),
-    /// Reach ports of a container from this host
+    /// Forward local ports to a container
     #[command(name = "port-forward")]
     PortForward(port_forward::PortForward),
-    /// Networks: what containers reach each other through
+    /// Manage networks
     #[command(subcommand)]
     Network(network::Network),
-    /// See which requests of the world lead where
+    /// List and configure HTTP routes
     #[command(subcommand)]
     Route(route::Route),
-    /// Certificates of routes, and whom they are ordered from
+    /// Manage the TLS certificates of routes and their ACME issuers
     #[command(subcommand)]
     Certificate(certificate::Certificate),
-    /// Deploy the application of a compose file: all of it at once
+    /// Deploy or update an application from a Compose file
     Deploy(stack::deploy::Deploy),
-    /// Show what a deploy would change
+    /// Preview the changes that `deploy` would make
     Plan(stack::plan::Plan),
-    /// Remove the application of a compose file
+    /// Remove an application that was deployed from a Compose file
     Down(stack::down::Down),
-    /// Print what the containers of stacks or services wrote, in the order of time
+    /// Show the logs of stacks, services or tasks, merged by time
     Logs(logs::Logs),
-    /// Stacks: applications that compose files describe
+    /// Manage stacks (applications deployed from Compose files)
     #[command(subcommand)]
     Stack(stack::Stack),
-    /// Secrets: passwords and keys that services get as files
+    /// Manage secrets
     #[command(subcommand)]
     Secret(secret::Secret),
-    /// Configs: files that services get, in versions. Alone it prints compose files
+    /// Manage configs. Without a subcommand, print the resolved Compose file
     Config(config::Config),
-    /// Volumes: what containers keep on nodes
+    /// Manage volumes
     #[command(subcommand)]
     Volume(volume::Volume),
-    /// Access tokens: let people and programs command the cluster from elsewhere
+    /// Manage access tokens for remote users and automation
     #[command(subcommand)]
     Token(token::Token),
-    /// Images of this host and of the cluster
+    /// Build and manage images
     #[command(subcommand)]
     Image(image::Image),
-    /// Log the cluster in to a registry outside: all hosts can run its images then
+    /// Log the cluster in to an external registry, so that all nodes can pull from it
     Login(login::Login),
-    /// Forget the login to a registry outside
+    /// Log the cluster out of an external registry
     Logout(logout::Logout),
-    /// The registry that every node is: what docker and others need to use it
+    /// Set up access to the built-in registry, and list external registry logins
     #[command(subcommand)]
     Registry(registry::Registry),
-    /// What cluster has on the disks of its hosts
+    /// Show disk usage
     #[command(subcommand)]
     System(system::System),
-    /// Contexts: clusters that are managed from here
+    /// Manage contexts (saved connections to clusters)
     #[command(subcommand)]
     Context(context::Context),
-    /// Run the daemon of this host
+    /// Run the node daemon
     Daemon(Box<daemon::Daemon>),
-    /// Print the completions for a shell
+    /// Generate a shell completion script
     Completions(completions::Completions),
-    /// Join standard input and output to the daemon's socket
+    /// Proxy standard input and output to the daemon's socket
     #[command(hide = true)]
     Dial,
-    /// The host's end of `upgrade`, started by the daemon
+    /// Supervise an upgrade on this host (started by the daemon)
     #[command(hide = true)]
     Successor(Successor),
-    /// End the daemon and its containers; its files stay. What the removal of a package does
+    /// Stop the daemon and its containers, keeping their files (run when the package is removed)
     #[command(hide = true)]
     Halt,
-    /// Stop all containers if the host is shutting down; systemd runs this
+    /// Stop all containers if the host is shutting down (run by systemd)
     #[command(hide = true)]
     StopContainers {
-        /// The daemon's data directory
+        /// Data directory of the daemon
         data_dir: std::path::PathBuf,
     },
-    /// The machine's end of `node add` and the like
+    /// Run the remote side of `init`, `node add` and `uninstall`
     #[command(hide = true)]
     Setup,
-    /// Measure: each prints one JSON line
+    /// Run benchmarks; each prints one line of JSON
     #[command(subcommand)]
     Bench(bench::Bench),
 }

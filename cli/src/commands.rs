@@ -1,5 +1,5 @@
-//! The commands: one file for each noun or word on the top level, one for each verb below a noun; `each` is for
-//! those that take several things.
+//! The command implementations, with one module per command and one submodule per subcommand.
+//! `each` supports commands that take several objects.
 
 pub(crate) mod attach;
 pub(crate) mod backup;

@@ -1,4 +1,5 @@
-//! The `cluster` binary: reads the command line, runs one command, prints its error and gives its exit code.
+//! The `cluster` binary. Parses the command line, runs one command, prints any error and sets the
+//! exit code.
 
 mod archive;
 mod arguments;
@@ -30,15 +31,17 @@ use zeroizing_alloc::ZeroAlloc;
 use crate::arguments::{Arguments, Command};
 use crate::target::Said;
 
-/// How the runtime starts this program as the parent of its containers. Hidden: it is no command for people.
+/// The hidden subcommand with which the runtime starts this binary as the parent process of its
+/// containers.
 const SHIM: &str = "shim";
 
-/// Memory is blank when it is given back, also that of libraries: of a secret that was passed on nothing stays behind.
+/// Zeroes memory when it is freed, including memory that libraries allocate, so that secrets do not
+/// linger on the heap.
 #[global_allocator]
 static MEMORY: ZeroAlloc<System> = ZeroAlloc(System);
 
 fn main() -> ExitCode {
-    // Before anything that makes a thread: the shim forks.
+    // The shim forks, so it must start before any thread is spawned.
     if std::env::args_os().nth(1).is_some_and(|word| word == SHIM) {
         cluster_runtime::shim::shim_main();
     }
@@ -55,16 +58,16 @@ fn main() -> ExitCode {
     }
 }
 
-/// Prints a failure and gives its exit code.
+/// Prints an error and returns its exit code.
 fn report(failure: &Failure) -> ExitCode {
-    // A program's own code is no failure of ours.
+    // The exit code of a program in a container is passed through without an error message.
     if !matches!(failure.exit, Exit::Done | Exit::Program(_)) {
         print::failure(failure);
     }
     ExitCode::from(failure.exit.code())
 }
 
-/// Commands that need no daemon run here; all others with a connection.
+/// Runs the command. Connects to the daemon or manager first if the command needs a client.
 fn run(arguments: Arguments) -> Result<Exit, Failure> {
     arguments.check()?;
     let (said, identity) = (arguments.said()?, arguments.identity);

@@ -1,4 +1,4 @@
-//! `cluster attach`: what the process of a container prints from now on, and a way to type to it.
+//! `cluster attach`: connects the terminal to the input and output of a container's main process.
 
 use clap::Args;
 use cluster_api::pb;
@@ -9,31 +9,33 @@ use super::exec::{ended, show};
 use crate::detach::Keys;
 use crate::{print, terminal};
 
-/// Flags of `attach`.
+/// Arguments of `cluster attach`.
 #[derive(Debug, Args)]
 pub(crate) struct Attach {
-    /// Keys that leave the container alone again, where it has a terminal
+    /// Key sequence for detaching from a container that has a TTY
     #[arg(long, value_name = "KEYS", default_value = "ctrl-p,ctrl-q")]
     detach_keys: Keys,
-    /// Pass no input on
+    /// Do not attach standard input
     #[arg(long)]
     no_stdin: bool,
-    /// Pass signals on, such as that of Ctrl-C, where the container has no terminal
+    /// Forward signals, such as SIGINT from Ctrl-C, to a container that has no TTY
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_value = "true", default_missing_value = "true")]
     sig_proxy: bool,
-    /// Service or task: a name such as web or web.3, or an id. Of a service one task is chosen that serves
+    /// Service or task, by name (web, web.3) or ID. For a service, one of its running tasks is
+    /// chosen
     #[arg(value_name = "SERVICE")]
     reference: String,
 }
 
 impl Attach {
-    /// Until the container ends, as which it ends, or until the keys are typed.
+    /// Runs until the container exits, passing its exit code through, or until the user types the
+    /// detach keys.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let mut call = Call::open(client, &self.reference, What::Attach(pb::Attach {})).await?;
         let pb::Reached { tty, interactive, .. } = call.reached;
         let types = interactive && !self.no_stdin;
         if types && tty && !terminal::is_input() {
-            return Err(Failure::usage("the input device is not a TTY, and the container has one").fix("only look: --no-stdin"));
+            return Err(Failure::usage("the input device is not a TTY, but the container uses one").fix("add --no-stdin to attach to the output only"));
         }
         if tty {
             tokio::spawn(terminal::redraw(call.speaker()));
@@ -50,7 +52,7 @@ impl Attach {
             code = show(&mut call) => code,
             Ok(()) = detached => {
                 drop(raw);
-                print::words(&format!("detached: {} runs on", call.reached.task_name));
+                print::words(&format!("detached; {} is still running", call.reached.task_name));
                 return Ok(());
             }
         };

@@ -1,4 +1,5 @@
-//! `cluster backup`: the cluster's whole state in a file, complete or not at all.
+//! `cluster backup`: writes the cluster state to a file atomically. Volume data and image content
+//! are not included.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -12,20 +13,31 @@ use cluster_client::{Client, Failure};
 use crate::archive::{Archive, Passphrase};
 use crate::print;
 
-/// Flags of `backup`.
+/// Arguments of `cluster backup`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+A backup contains the cluster state, including services, nodes, secrets, configs and the CA \
+private key. It contains no volume data and no image content: save those with \
+`cluster volume export` and `cluster image save`. Restore a backup with `cluster recover --from`.
+
+Examples:
+  # Create a backup, prompting for a passphrase
+  cluster backup --encrypt prod.backup
+
+  # Create an encrypted backup from a script
+  cluster backup --passphrase-file /root/passphrase prod.backup")]
 pub(crate) struct Backup {
-    /// The new file; nothing is overwritten
+    /// Backup file to create; must not exist yet
     file: PathBuf,
     #[command(flatten)]
     passphrase: Passphrase,
-    /// Encrypt it with a passphrase that is asked for
+    /// Prompt for a passphrase and encrypt the backup with it
     #[arg(long, conflicts_with = "passphrase_file")]
     encrypt: bool,
 }
 
 impl Backup {
-    /// Writes it, and says what it is good for.
+    /// Writes the backup, and prints what it contains and how to restore it.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         refuse_existing(&self.file)?;
         let passphrase = if self.encrypt { Some(Passphrase::ask_twice()?) } else { self.passphrase.read()? };
@@ -38,18 +50,20 @@ impl Backup {
         }
         let sealed = passphrase.is_some();
         let bytes = Archive { state }.write(passphrase.as_deref())?;
-        keep(&self.file, &bytes).map_err(|error| Failure::new("E0902", format!("{} cannot be written: {error}", self.file.display())))?;
+        keep(&self.file, &bytes).map_err(|error| Failure::new("E0902", format!("cannot write {}: {error}", self.file.display())))?;
         if stale {
             print::words(
-                "warning: no majority of the managers answers: the backup has what this one knows, and may lack the newest changes",
+                "warning: the cluster has no quorum; the backup contains this manager's \
+                 copy of the state and may lack the latest changes",
             );
         }
         let (file, size) = (self.file.display(), bytes.len().div_ceil(1024));
         print::words(&format!(
-            "ok  {file} ({size} KiB) has the cluster's services, nodes and tokens. Back from it: cluster recover --from {file}"
+            "ok  saved the cluster state to {file} ({size} KiB), without volume data or \
+             image content. To restore it: cluster recover --from {file}"
         ));
-        let secret = "it holds the key of the cluster's certificate authority: who can read it can make himself a manager";
-        print::words(&if sealed { format!("{secret}, with the passphrase") } else { format!("warning: {secret}. --encrypt seals it") });
+        let secret = "the backup contains the CA private key; anyone who can read it can join as a manager";
+        print::words(&if sealed { format!("{secret}, if they also have the passphrase") } else { format!("warning: {secret}. Use --encrypt to protect it") });
         Ok(())
     }
 }
@@ -58,22 +72,24 @@ fn refuse_existing(file: &Path) -> Result<(), Failure> {
     if file.symlink_metadata().is_err() {
         return Ok(());
     }
-    let failure = Failure::new("E0403", format!("{} is there already, and is not overwritten", file.display()));
-    Err(failure.fix(format!("cluster backup {}.new", file.display())))
+    let failure = Failure::new("E0403", format!("{} already exists; refusing to overwrite it", file.display()));
+    Err(failure.fix(format!("choose another name: cluster backup {}.new", file.display())))
 }
 
-/// Under its name there is the whole file or none, also after a power cut.
+/// Creates `file` atomically: even after a power failure, it is either complete or absent.
 fn keep(file: &Path, bytes: &[u8]) -> io::Result<()> {
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let name = file.file_name().ok_or(io::ErrorKind::InvalidFilename)?.to_string_lossy();
     let partial = folder.join(format!(".{name}.{}", std::process::id()));
     let written = write(&partial, bytes).and_then(|()| put(&partial, file));
-    // It has its lasting name now, or is worth nothing.
+    // The temporary name is no longer needed, whether or not the write succeeded.
     let _ = fs::remove_file(&partial);
     written.and_then(|()| File::open(folder)?.sync_all())
 }
 
-/// A link, unlike a new name, takes no other file's place. Some memory sticks know no links.
+/// Gives the temporary file its final name. Uses a hard link because, unlike a rename, it never
+/// replaces an existing file. Falls back to a rename on file systems without hard links, such as
+/// those of some USB drives.
 fn put(partial: &Path, file: &Path) -> io::Result<()> {
     match fs::hard_link(partial, file) {
         Err(error) if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported) && !file.exists() => {
@@ -105,6 +121,6 @@ mod tests {
         assert_eq!(keep(&file, b"two").unwrap_err().kind(), io::ErrorKind::AlreadyExists);
         assert_eq!(fs::read(&file).unwrap(), b"one");
         assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
-        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "nothing is left beside it");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "no temporary file is left behind");
     }
 }

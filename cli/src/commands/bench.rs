@@ -1,4 +1,5 @@
-//! `cluster bench`: measures a part of the product; each prints one JSON line with the figure, its parameters, the CPU time and the load.
+//! `cluster bench`: built-in benchmarks. Each prints one line of JSON with its results, its
+//! parameters, the CPU time and the load average.
 
 mod agents;
 mod commit;
@@ -19,33 +20,38 @@ use std::future::Future;
 use clap::Subcommand;
 use cluster_client::{Failure, Target};
 
-/// What can be measured.
+/// The available benchmarks.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Bench {
-    /// Containers started a second by the runtime, beside runc and crun on the same bundle where installed (as root)
+    /// Measure container starts per second, compared with runc and crun if they are installed
+    /// (requires root)
     Start(start::Start),
-    /// Tasks placed and acknowledged by fake agents that join the cluster (on a test cluster: they leave again)
+    /// Measure task throughput with simulated nodes that join temporarily (use a test cluster)
     Agents(agents::Agents),
-    /// Placement decisions a second, without I/O
+    /// Measure scheduling decisions per second, without I/O
     Place(place::Place),
-    /// A host with thousands of services: loading and changing its rules, and connects through them (as root, in namespaces of its own)
+    /// Measure rule updates and connection latency with thousands of services (requires root; uses
+    /// private namespaces)
     Network(network::Network),
-    /// Writes committed a second through the control API of the cluster
+    /// Measure committed writes per second through the control API
     Commit(commit::Commit),
-    /// Time from a request to its running replica, and from a killed container to its replacement (as root, on a host with the image)
+    /// Measure the time to start a replica and to replace a killed one (requires root and a local
+    /// image)
     Lifecycle(lifecycle::Lifecycle),
-    /// Replicas started and ended a second on all hosts, and the processor time that each costs this machine
+    /// Measure replica starts and stops per second across the cluster, and their CPU cost on this
+    /// machine
     Scale(scale::Scale),
-    /// Time from a host that is cut off to its tasks running on other hosts
+    /// Measure the time to replace the tasks of a disconnected node
     Loss(loss::Loss),
-    /// Time of a look at what all tasks use, over fake agents (on a test cluster)
+    /// Measure the time to collect the resource usage of all tasks from simulated nodes (use a test
+    /// cluster)
     Top(top::Top),
-    /// Longest time without a committed write, while a manager is killed
+    /// Measure the longest gap between committed writes when a manager is killed
     Failover(failover::Failover),
 }
 
 impl Bench {
-    /// Measures.
+    /// Runs the selected benchmark.
     pub(crate) fn run(self, target: &Target) -> Result<(), Failure> {
         match self {
             Self::Start(start) => block_on(start.run()),
@@ -62,17 +68,17 @@ impl Bench {
     }
 }
 
-/// Runs on all cores.
+/// Runs a benchmark on a multi-threaded runtime.
 fn block_on(measure: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
     tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(measure)
 }
 
-/// A failure of the measuring itself.
+/// Returns the error for a benchmark that could not be completed.
 fn failed(what: impl std::fmt::Display) -> Failure {
-    Failure::new("E0903", format!("the measurement cannot be made: {what}"))
+    Failure::new("E0903", format!("the benchmark failed: {what}"))
 }
 
-/// SIGKILL.
+/// Sends SIGKILL to a process.
 fn kill(pid: u32) -> Result<(), Failure> {
     let pid = i32::try_from(pid).map_err(failed)?;
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL).map_err(failed)

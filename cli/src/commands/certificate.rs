@@ -1,4 +1,5 @@
-//! `cluster certificate`: the certificates of routes. The cluster orders and renews them by itself.
+//! `cluster certificate`: manages the TLS certificates of routes. The cluster orders and renews
+//! them automatically.
 
 mod issuer;
 
@@ -13,43 +14,51 @@ use super::each::remove_each;
 use crate::print;
 use crate::render::output::ListFlags;
 
-/// Bytes that are read of a file: more than any chain has.
+/// The maximum number of bytes read from a file, which is more than any certificate chain needs.
 const BYTES: u64 = 256 << 10;
 
-/// The verbs of certificates.
+/// Subcommands of `cluster certificate`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Certificate {
-    /// List the certificates, and the names that wait for one
+    /// List certificates, including pending ones
     #[command(visible_alias = "list")]
     Ls(ListFlags),
-    /// Serve a certificate of your own for the names that it has
+    /// Import your own certificate and serve it for the names that it covers
+    #[command(after_help = "\
+Examples:
+  # Import a certificate chain and its key
+  cluster certificate import fullchain.pem key.pem")]
     Import {
-        /// File with the certificate and those above it, as PEM; - for standard input
+        /// PEM file with the certificate and its intermediates, or - for standard input
         #[arg(value_name = "FILE")]
         chain: PathBuf,
-        /// File with its key, unless the first has that too
+        /// PEM file with the private key, unless FILE contains it
         #[arg(value_name = "KEY_FILE")]
         key: Option<PathBuf>,
     },
-    /// Order the next one now; it counts against the authority's limits
+    /// Renew a certificate now; this counts against the CA's rate limits
+    #[command(after_help = "\
+Examples:
+  # Renew a certificate before it is due
+  cluster certificate renew shop.example.com")]
     Renew {
-        /// Its name
+        /// Name of the certificate
         name: String,
     },
-    /// Remove certificates; for a name that a route has, another is ordered
+    /// Remove certificates; a new one is ordered if a route still needs it
     #[command(visible_alias = "remove")]
     Rm {
-        /// Their names
+        /// Names of the certificates
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
     },
-    /// The authorities that certificates are ordered from
+    /// Manage the ACME CAs that issue certificates
     #[command(subcommand)]
     Issuer(issuer::Issuer),
 }
 
 impl Certificate {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let remove = async |reference: String| {
             answer(client.control().remove_certificate(pb::RemoveNamedRequest { reference, request_id: request_id() })).await.map(drop)
@@ -83,6 +92,6 @@ fn read(path: &Path) -> Result<String, Failure> {
         Some("-") => std::io::stdin().take(BYTES).read_to_string(&mut text),
         _ => std::fs::File::open(path).and_then(|file| file.take(BYTES).read_to_string(&mut text)),
     };
-    read.map_err(|error| Failure::usage(format!("{} cannot be read as text", path.display())).cause(error.to_string()))?;
+    read.map_err(|error| Failure::usage(format!("cannot read {} as text", path.display())).cause(error.to_string()))?;
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }

@@ -1,4 +1,4 @@
-//! `cluster completions`: what a shell needs to complete commands and flags.
+//! `cluster completions`: generates shell completion scripts.
 
 use clap::{Args, CommandFactory};
 use clap_complete::Shell;
@@ -7,10 +7,14 @@ use cluster_client::Failure;
 use crate::arguments::Arguments;
 use crate::print;
 
-/// Flags of `completions`.
+/// Arguments of `cluster completions`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Enable completions in the current bash session
+  source <(cluster completions bash)")]
 pub(crate) struct Completions {
-    /// The shell
+    /// Shell to generate the script for
     #[arg(value_enum)]
     shell: Shell,
 }

@@ -1,4 +1,5 @@
-//! `cluster config`: files that services get, in versions. Without a verb it prints compose files as they are understood, as `docker compose config` does.
+//! `cluster config`: manages configs, which are versioned files that services mount. Without a
+//! subcommand, it prints the resolved Compose file, like `docker compose config`.
 
 mod cat;
 mod diff;
@@ -9,7 +10,7 @@ use cluster_client::{self as client, Client, Failure};
 use super::stack::print::Print;
 use super::value::{create::Create, inspect::Inspect, ls::Ls, rm::Rm, update::Update};
 
-/// `cluster config`.
+/// Arguments of `cluster config`.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Config {
@@ -19,39 +20,48 @@ pub(crate) struct Config {
     print: Print,
 }
 
-/// The verbs of configs.
+/// Subcommands of `cluster config`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Keep a config from a file or standard input
+    /// Create a config from a file or standard input
+    #[command(after_help = "\
+Examples:
+  # Create a config from a file
+  cluster config create nginx.conf ./nginx.conf")]
     Create(Create),
-    /// Write another version; the services that use it are updated as their update settings say
+    /// Create a new version and roll it out to the services that use it
+    #[command(after_help = "\
+Examples:
+  # Review a change, then roll it out
+  cluster config diff nginx.conf ./nginx.conf
+  cluster config update nginx.conf ./nginx.conf")]
     Update(Update),
-    /// List the configs
+    /// List configs
     #[command(visible_alias = "list")]
     Ls(Ls),
-    /// Show the versions of configs and who uses them
+    /// Show the versions of configs and the services that use them
     Inspect(Inspect),
-    /// Print what is in a config
+    /// Print the content of a config
     Cat(cat::Cat),
-    /// Show what differs between a config and a file, or between two versions
+    /// Compare a config with a file or with its previous version
     Diff(diff::Diff),
-    /// Remove configs that nothing uses
+    /// Remove configs that are not in use
     #[command(visible_alias = "remove")]
     Rm(Rm),
 }
 
 impl Config {
-    /// Whether it is about compose files, for which no daemon is asked.
+    /// Returns true if no subcommand was given. Printing the Compose file needs no daemon.
     pub(crate) fn prints(&self) -> bool {
         self.verb.is_none()
     }
 
-    /// Prints the files.
+    /// Prints the resolved Compose file.
     pub(crate) fn print(self) -> Result<(), Failure> {
         self.print.run()
     }
 
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match self.verb {
             None => self.print.run(),

@@ -1,4 +1,4 @@
-//! `cluster context`: which cluster the commands mean, for people who manage clusters from elsewhere.
+//! `cluster context`: manages saved connections to clusters and selects the one that commands use.
 
 mod create;
 mod docker;
@@ -15,37 +15,38 @@ use crate::contexts::Contexts;
 use crate::print;
 use crate::target::Said;
 
-/// What can be done with contexts.
+/// Subcommands of `cluster context`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Context {
-    /// Keep the address of a cluster, and an access token for it, under a name
+    /// Save a cluster's address and access token as a context
     Create(create::Create),
     /// List contexts
     #[command(visible_alias = "list")]
     Ls(ls::Ls),
-    /// Choose the context that commands use from now on
+    /// Set the current context
     Use(Name),
-    /// Print the name of the context in use
+    /// Print the name of the current context
     Show,
-    /// Show contexts as JSON, without their tokens
+    /// Show contexts as JSON, without their access tokens
     Inspect(inspect::Inspect),
     /// Remove contexts
     #[command(visible_alias = "remove")]
     Rm(rm::Rm),
-    /// Contexts for the docker command, and the certificates with which it comes from other machines
+    /// Manage contexts and client certificates for the Docker CLI
     #[command(subcommand)]
     Docker(docker::Docker),
 }
 
-/// Which one.
+/// Arguments of `cluster context use`.
 #[derive(Debug, Args)]
 pub(crate) struct Name {
-    /// Name of the context; default: the daemon of this host
+    /// Name of the context, or `default` for the local daemon
     name: String,
 }
 
 impl Context {
-    /// Runs the command. `said` is where all others go now, `identity` the data directory of this host's daemon.
+    /// Runs the subcommand. `said` is the host or context selected by flags or the environment, and
+    /// `identity` is the local daemon's data directory.
     pub(crate) fn run(self, said: &Said, identity: Option<&Path>) -> Result<(), Failure> {
         match self {
             Self::Create(create) => create.run(),
@@ -53,7 +54,7 @@ impl Context {
             Self::Use(Name { name }) => {
                 Contexts::own()?.set_used(&name)?;
                 if *said != Said::Nothing {
-                    print::words("warning: CLUSTER_HOST and CLUSTER_CONTEXT count before it: unset them");
+                    print::words("warning: CLUSTER_HOST and CLUSTER_CONTEXT override the current context; unset them to use it");
                 }
                 print::data(&format!("{name}\n"))
             }
@@ -65,10 +66,11 @@ impl Context {
     }
 }
 
-/// The context that commands go to; none, and a word on it, where a host is named.
+/// Returns the name of the context in effect. If a host is set explicitly, prints a warning and
+/// returns `None`.
 fn used(said: &Said) -> Result<Option<String>, Failure> {
     if let Said::Host(host) = said {
-        print::words(&format!("warning: CLUSTER_HOST counts before all contexts: commands go to {host}"));
+        print::words(&format!("warning: CLUSTER_HOST overrides all contexts; commands are sent to {host}"));
     }
     said.context()
 }

@@ -1,4 +1,5 @@
-//! `cluster cp`: files into and out of a container on any host, by docker's rules.
+//! `cluster cp`: copies files to and from a container on any node, following the rules of
+//! `docker cp`.
 
 pub(super) mod pipe;
 
@@ -17,28 +18,36 @@ use tokio::task::spawn_blocking;
 use crate::{print, terminal};
 use pipe::{Incoming, Outgoing};
 
-/// Pieces that may wait for the disk.
+/// The number of received chunks that can be queued for writing to disk.
 const PIECES: usize = 8;
 
-/// Flags of `cp`.
+/// Arguments of `cluster cp`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Copy a file out of a container
+  cluster cp web.1:/etc/nginx/nginx.conf .
+
+  # Copy the contents of a directory into a container
+  cluster cp ./site/. web.1:/usr/share/nginx/html")]
 pub(crate) struct Cp {
-    /// Copy what a link stands for, not the link
+    /// Follow a symlink in the source path instead of copying the link
     #[arg(short = 'L', long)]
     follow_link: bool,
-    /// SERVICE:PATH, a path of this host, or - for a tar on standard input. Of a folder that ends with /. only the contents are copied
-    #[arg(value_name = "FROM", value_parser = place)]
+    /// SERVICE:PATH, a local path, or - to read a tar archive from standard input. End a directory
+    /// with /. to copy only its contents
+    #[arg(value_name = "SOURCE", value_parser = place)]
     from: Place,
-    /// SERVICE:PATH, a path of this host, or - for a tar on standard output
-    #[arg(value_name = "TO", value_parser = place)]
+    /// SERVICE:PATH, a local path, or - to write a tar archive to standard output
+    #[arg(value_name = "DESTINATION", value_parser = place)]
     to: Place,
 }
 
-/// Where files come from or go to.
+/// The source or destination of a copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Place {
     Here(PathBuf),
-    /// A tar on standard input or output.
+    /// A tar archive on standard input or output.
     Stream,
     There {
         reference: String,
@@ -46,19 +55,21 @@ enum Place {
     },
 }
 
-/// As docker: a path of this host that has a colon begins with a slash or a dot.
+/// Parses a source or destination. As in Docker, a local path that contains a colon must start with
+/// `/` or `.`.
 fn place(text: &str) -> Result<Place, String> {
     Ok(match text.split_once(':').filter(|_| !text.starts_with(['/', '.'])) {
         _ if text == "-" => Place::Stream,
         None => Place::Here(text.into()),
         Some((reference, path)) if reference.is_empty() || path.is_empty() => {
-            return Err(format!("`{text}` is not SERVICE:PATH, such as web:/etc/hosts"));
+            return Err(format!("invalid container path `{text}`: expected SERVICE:PATH, such as web:/etc/hosts"));
         }
         Some((reference, path)) => Place::There { reference: reference.to_owned(), path: path.to_owned() },
     })
 }
 
-/// What docker's `/.` at the end of a folder means.
+/// Returns true if the path selects only the contents of a directory, like a trailing `/.` in
+/// Docker.
 fn contents(path: &str) -> bool {
     path.ends_with("/.") || path == "."
 }
@@ -68,7 +79,7 @@ fn name(path: &Path) -> PathBuf {
 }
 
 impl Cp {
-    /// Copies, and says which container it was.
+    /// Copies the files and reports which container was used.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match (self.from, self.to) {
             (Place::There { reference, path }, to @ (Place::Here(_) | Place::Stream)) => {
@@ -78,10 +89,10 @@ impl Cp {
                 into(client, from, self.follow_link, &reference, path).await
             }
             (Place::There { .. }, Place::There { .. }) => {
-                Err(Failure::usage("files are not copied from one container to another")
-                    .fix("copy them to this host first, then from here"))
+                Err(Failure::usage("copying between containers is not supported")
+                    .fix("copy the files to this host first, then to the other container"))
             }
-            _ => Err(Failure::usage("neither side is a container").fix("name one with its path, such as web:/etc/hosts")),
+            _ => Err(Failure::usage("the source or the destination must be in a container").fix("write it as SERVICE:PATH, such as web:/etc/hosts")),
         }
     }
 }
@@ -96,9 +107,9 @@ async fn out(client: &Client, reference: &str, path: &str, follow: bool, to: Pla
     let written = spawn_blocking(move || unpack(Incoming::new(incoming), &to, &source));
     let sent = finish(call, Some(pieces)).await;
     let written = written.await.map_err(|error| Failure::new("E0900", error.to_string()))?;
-    // What the container says is the cause of what is missing here.
+    // Report the container's error first, because it is the cause of any local error.
     let reached = sent?;
-    written.map_err(|error| Failure::new("E0902", format!("cannot write here: {error}")))?;
+    written.map_err(|error| Failure::new("E0902", format!("cannot write the local files: {error}")))?;
     done("from", &reached);
     Ok(())
 }
@@ -111,7 +122,7 @@ async fn into(client: &Client, from: Place, follow: bool, reference: &str, path:
         Place::Stream | Place::There { .. } => None,
     };
     let source = local.as_ref().map(|(local, _)| {
-        // The name of `.` or `..` is that of the folder itself.
+        // For `.` and `..`, use the name of the directory that they refer to.
         let whole = if local.file_name().is_some() { local.clone() } else { local.canonicalize().unwrap_or_default() };
         pb::CopySource { name: name(&whole).to_string_lossy().into_owned(), contents: contents(&local.to_string_lossy()) }
     });
@@ -136,22 +147,23 @@ async fn into(client: &Client, from: Place, follow: bool, reference: &str, path:
         None => Ok(()),
     };
     let reached = written?;
-    read.map_err(|error| Failure::new("E0902", format!("cannot read here: {error}")))?;
+    read.map_err(|error| Failure::new("E0902", format!("cannot read the local files: {error}")))?;
     done("to", &reached);
     Ok(())
 }
 
-/// A service has several containers, and only one of them was copied from or to.
+/// Reports which container was used, because a service can have several.
 fn done(direction: &str, reached: &pb::Reached) {
     print::words(&format!("copied {direction} {} on {}", reached.task_name, reached.node_hostname));
 }
 
-/// Takes what comes, to its end: a tar for the disk or for standard output, and complaints. Who it was.
+/// Reads the stream to its end and returns the task that served it. Tar data goes to `pieces` or to
+/// standard output. If the copy fails, its error output becomes the error message.
 async fn finish(mut call: Call, pieces: Option<mpsc::Sender<Bytes>>) -> Result<pb::Reached, Failure> {
     let mut complaints = Vec::new();
     loop {
         match (call.next().await?, &pieces) {
-            // Who does not want the rest says why himself.
+            // If the receiver has stopped, it reports its own error.
             (Heard::Output(bytes), Some(pieces)) => drop(pieces.send(bytes).await),
             (Heard::Output(bytes), None) => print::bytes(&bytes)?,
             (Heard::Errors(bytes), _) => complaints.extend(bytes),

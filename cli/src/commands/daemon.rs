@@ -1,4 +1,5 @@
-//! `cluster daemon`: the flags of the daemon; what it does is `cluster-daemon`'s.
+//! `cluster daemon`: parses the daemon's flags and starts it. The daemon itself is in the
+//! `cluster-daemon` crate.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -8,77 +9,80 @@ use cluster_client::Failure;
 use cluster_daemon::DaemonError;
 use cluster_daemon::config::{LogFormat, RuntimeKind, Settings};
 
-/// Flags of `daemon`. Each wins over the file, the file over the default.
+/// Arguments of `cluster daemon`. Flags override the configuration file, which overrides the
+/// defaults.
 #[derive(Debug, Args)]
 pub(crate) struct Daemon {
-    /// Configuration file (TOML, same names as the flags) [default: /etc/cluster/config.toml]
+    /// Configuration file in TOML, with the flag names as keys [default: /etc/cluster/config.toml]
     #[arg(long, value_name = "FILE", env = "CLUSTER_CONFIG")]
     config: Option<PathBuf>,
-    /// Directory of the daemon's state [default: /var/lib/cluster]
+    /// Directory for the daemon's state [default: /var/lib/cluster]
     #[arg(long, value_name = "DIR", env = "CLUSTER_DATA_DIR")]
     data_dir: Option<PathBuf>,
-    /// Path of the unix socket [default: /run/cluster/api.sock]
+    /// Path of the API socket [default: /run/cluster/api.sock]
     #[arg(long, value_name = "PATH", env = "CLUSTER_SOCKET")]
     socket: Option<PathBuf>,
-    /// Address and port that a manager listens on [default: 0.0.0.0:4740]
+    /// Address on which a manager listens [default: 0.0.0.0:4740]
     #[arg(long, value_name = "ADDRESS:PORT", env = "CLUSTER_LISTEN_ADDR")]
     listen_addr: Option<SocketAddr>,
-    /// HOST[:PORT] under which other nodes reach this one; found when absent
+    /// Address at which other nodes reach this node [default: auto-detected]
     #[arg(long, value_name = "HOST[:PORT]", env = "CLUSTER_ADVERTISE_ADDR")]
     advertise_addr: Option<String>,
-    /// What runs containers
+    /// Container runtime
     #[arg(long, value_enum, env = "CLUSTER_RUNTIME")]
     runtime: Option<Runtime>,
-    /// Address and port for monitors: /metrics (Prometheus) and /healthz, for whoever reaches it; off when absent
+    /// Serve /metrics (Prometheus) and /healthz on this address, without authentication [default:
+    /// disabled]
     #[arg(long, value_name = "ADDRESS:PORT", env = "CLUSTER_METRICS_ADDR")]
     metrics_addr: Option<SocketAddr>,
-    /// Address and port for docker's clients, over TLS and for those with a certificate of `cluster context docker`; off when absent
+    /// Serve the Docker API over TLS on this address. Clients need a certificate from
+    /// `cluster context docker create` [default: disabled]
     #[arg(long, value_name = "ADDRESS:PORT", env = "CLUSTER_DOCKER_ADDR")]
     docker_addr: Option<SocketAddr>,
-    /// How the log looks
+    /// Format of the daemon's log
     #[arg(long, value_enum, env = "CLUSTER_LOG_FORMAT")]
     log_format: Option<Format>,
-    /// Registry (HOST[:PORT] or CIDR) whose certificate is not verified, and that may use plain HTTP
+    /// Skip TLS verification and allow plain HTTP for this registry (HOST[:PORT] or CIDR)
     #[arg(long, value_name = "REGISTRY", env = "CLUSTER_INSECURE_REGISTRIES", value_delimiter = ',')]
     insecure_registry: Vec<String>,
-    /// Mirror to try first: URL for Docker Hub, or REGISTRY=URL for another registry
+    /// Registry mirror to try first: URL for Docker Hub, or REGISTRY=URL for another registry
     #[arg(long, value_name = "URL", env = "CLUSTER_REGISTRY_MIRRORS", value_delimiter = ',')]
     registry_mirror: Vec<String>,
-    /// Token server on another host that may receive a registry's password
+    /// Allow a registry's password to be sent to a token server on another host
     #[arg(long, value_name = "REGISTRY=HOST", env = "CLUSTER_REGISTRY_TOKEN_SERVERS", value_delimiter = ',')]
     registry_token_server: Vec<String>,
-    /// Generic resource of this machine: KIND=NAME for each instance, or KIND=NUMBER
+    /// Advertise a generic resource, such as a GPU: KIND=NAME for each instance, or KIND=COUNT
     #[arg(long, value_name = "KIND=NAME", env = "CLUSTER_GENERIC_RESOURCES", value_delimiter = ',')]
     generic_resource: Vec<String>,
-    /// How long a node certificate is valid, in seconds
+    /// Lifetime of node certificates, in seconds
     #[arg(long, value_name = "SECONDS", env = "CLUSTER_CERTIFICATE_SECONDS", hide = true)]
     certificate_seconds: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Runtime {
-    /// Real containers
+    /// Run containers with the built-in runtime
     Embedded,
-    /// Containers that exist in memory only
+    /// Simulate containers in memory, for testing
     Fake,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Format {
-    /// For people
+    /// Human-readable text
     Text,
-    /// One JSON object a line
+    /// One JSON object per line
     Json,
 }
 
 impl Daemon {
-    /// Runs until it is told to stop.
+    /// Runs the daemon until it is stopped.
     pub(crate) fn run(self) -> Result<(), Failure> {
         let file = Settings::read(self.config.as_deref()).map_err(wrong)?;
         let config = self.settings().over(file).complete().map_err(wrong)?;
         cluster_daemon::run(config).map_err(|error| match error {
             DaemonError::Lacks { fix, .. } => Failure::new("E0205", error.to_string()).fix(fix).note("The daemon was not started."),
-            error => Failure::new("E0204", format!("the daemon has ended: {error}")),
+            error => Failure::new("E0204", format!("the daemon exited with an error: {error}")),
         })
     }
 
@@ -109,7 +113,8 @@ impl Daemon {
     }
 }
 
-/// A path from here as a whole one: what the daemon starts may be elsewhere.
+/// Makes a path absolute, because the daemon's child processes may have a different working
+/// directory.
 fn whole(path: PathBuf) -> PathBuf {
     std::path::absolute(&path).unwrap_or(path)
 }

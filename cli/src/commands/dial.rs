@@ -1,5 +1,6 @@
-//! `cluster dial`: joins standard input and output to the daemon's socket. What `-H ssh://HOST` runs there; hidden, for it is no command for people.
-//! Contexts do not count: one that is in use there would lead on to another cluster.
+//! `cluster dial`: proxies standard input and output to the daemon's socket. `-H ssh://HOST` runs
+//! this hidden command on the remote host. It ignores contexts, because the remote user's current
+//! context could point to another cluster.
 
 use cluster_client::{Failure, GREETING, Host, no_daemon};
 use tokio::io::{AsyncWriteExt as _, copy, stdin, stdout};
@@ -7,12 +8,13 @@ use tokio::net::UnixStream;
 
 use crate::target::Said;
 
-/// Until one side closes.
+/// Copies data in both directions until one side closes.
 pub(crate) async fn run(said: Said) -> Result<(), Failure> {
     let host = if let Said::Host(host) = said { host } else { Host::default() };
-    let Host::Socket(path) = host else { return Err(Failure::usage("dial is for the socket of a daemon: -H unix:///PATH")) };
+    let Host::Socket(path) = host else { return Err(Failure::usage("dial requires a daemon socket: -H unix:///PATH")) };
     let mut daemon = UnixStream::connect(&path).await.map_err(|error| no_daemon(&path, &error))?;
-    // Each handle of tokio's standard output writes in the background, so only writes through the same handle keep their order.
+    // Each tokio stdout handle writes in the background, so writes stay in order only if they use
+    // the same handle.
     let (mut said, mut hears) = (stdin(), stdout());
     hears.write_all(GREETING).await?;
     hears.flush().await?;
@@ -21,6 +23,7 @@ pub(crate) async fn run(said: Said) -> Result<(), Failure> {
         ended = copy(&mut said, &mut to) => drop(ended?),
         ended = copy(&mut from, &mut hears) => drop(ended?),
     }
-    // Standard input may never end, and a runtime would wait for it.
+    // Exit directly, because the runtime would wait for a read of standard input that may never
+    // finish.
     std::process::exit(0)
 }

@@ -1,4 +1,5 @@
-//! `cluster doctor`: checks a host and the network of its containers, and prints the fix for each failure.
+//! `cluster doctor`: checks a host and its container network, and prints a fix for each failed
+//! check.
 
 use clap::Args;
 use cluster_api::pb::{self, CheckOutcome};
@@ -10,27 +11,34 @@ use crate::print;
 use crate::render::output::Format;
 use crate::render::plain::plain;
 
-/// Flags of `doctor`.
+/// Arguments of `cluster doctor`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Check this host
+  cluster doctor
+
+  # Check another node
+  cluster doctor worker1")]
 pub(crate) struct Doctor {
-    /// Node to check, by host name or ID; this host if omitted
+    /// Hostname or ID of the node to check [default: this host]
     #[arg(value_name = "NODE")]
     node: Option<String>,
-    /// How to print
+    /// Output format
     #[arg(long, value_enum, default_value_t, hide_default_value = true, env = "CLUSTER_FORMAT")]
     format: Format,
 }
 
 impl Doctor {
-    /// Prints all checks, and fails if one of them has failed.
+    /// Prints the result of each check. Returns an error if any check failed.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let mut daemon = match &self.node {
-            Some(node) => client.daemon_of(node).await.map_err(|failure| failure.fix("or run `cluster doctor` on that host itself"))?,
+            Some(node) => client.daemon_of(node).await.map_err(|failure| failure.fix("or run `cluster doctor` directly on that host"))?,
             None => client.local()?,
         };
         let report = match daemon.diagnose(pb::DiagnoseRequest {}).await {
             Err(status) if status.code() == Code::Unimplemented => {
-                return Err(Failure::new("E0430", "the daemon is of an older version that has no checks").fix("cluster upgrade"));
+                return Err(Failure::new("E0430", "the daemon is too old to support diagnostics").fix("upgrade it: cluster upgrade FILE"));
             }
             response => response?.into_inner(),
         };

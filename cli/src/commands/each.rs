@@ -1,10 +1,11 @@
-//! Commands that take several things do each of them, whatever becomes of the others, as docker does.
+//! Support for commands that take several objects. As in Docker, each object is processed even if
+//! others fail.
 
 use cluster_client::{Client, Exit, Failure, Noun};
 
 use crate::print;
 
-/// What went wrong with some of the things that a command was given.
+/// Collects the results of a command that operates on several objects.
 #[derive(Debug, Default)]
 pub(crate) struct Each {
     tried: usize,
@@ -13,7 +14,7 @@ pub(crate) struct Each {
 }
 
 impl Each {
-    /// Takes note of how it went with one of them.
+    /// Records the result for one object, and returns its value on success.
     pub(crate) fn note<T>(&mut self, result: Result<T, Failure>) -> Option<T> {
         self.tried += 1;
         match result {
@@ -22,7 +23,8 @@ impl Each {
                 Some(done)
             }
             Err(failure) => {
-                // Without a leader each of them fails in the same way: once is enough.
+                // Report identical errors once. Without a leader, for example, every object fails
+                // in the same way.
                 if !self.failures.contains(&failure) {
                     self.failures.push(failure);
                 }
@@ -31,12 +33,13 @@ impl Each {
         }
     }
 
-    /// Whether any of them went well.
+    /// Returns true if at least one operation succeeded.
     pub(crate) fn has_done(&self) -> bool {
         self.done > 0
     }
 
-    /// How it ends. What was given alone fails with its own exit code; where others went well, it is 1.
+    /// Returns the last error and prints the others. With a single object, the error keeps its exit
+    /// code; with several, the exit code is 1.
     pub(crate) fn end(self) -> Result<(), Failure> {
         let several = self.tried > 1;
         let mut failures = self.failures;
@@ -46,7 +49,7 @@ impl Each {
     }
 }
 
-/// Removes one object after the other, and prints the names of those that are gone.
+/// Removes each object in turn and prints the names of those removed.
 pub(crate) async fn remove_each<N: Noun>(
     client: &Client,
     references: Vec<String>,

@@ -1,4 +1,4 @@
-//! `cluster events`: what happens to nodes, services, tasks and networks, in the order in which it does.
+//! `cluster events`: streams node, service, task and network events in order.
 
 use std::time::Duration;
 
@@ -15,35 +15,44 @@ use crate::render::output::filters;
 use crate::render::plain::plain;
 use crate::render::template::{Shape, shape};
 
-/// Flags of `events`.
+/// Arguments of `cluster events`.
 #[derive(Debug, Args)]
-#[command(
-    after_help = "It begins with what happens now and goes on until --until, as docker events does. The managers keep the recent past: \
-    --since 1h begins there, and --since 1h --until now prints that and ends. Each event has an index in --format json, the same on all managers: \
-    --since INDEX goes on after it."
-)]
+#[command(after_help = "\
+Like `docker events`, this streams new events until it is interrupted or --until is reached. \
+The managers keep recent events, which --since replays. With --format json, each event has an \
+index that is the same on all managers; --since INDEX resumes after that event.
+
+Examples:
+  # Follow the events of one service
+  cluster events --filter service=web
+
+  # Print the events of the last hour and exit
+  cluster events --since 1h --until now")]
 pub(crate) struct Events {
-    /// Begin with the past: a duration such as 10m, a moment such as 2026-11-23T17:00:00Z, or the index of the last event that you have
-    #[arg(long, value_name = "WHEN", value_parser = beginning)]
+    /// Show events since a relative time (10m), a timestamp (2026-11-23T17:00:00Z) or an event
+    /// index
+    #[arg(long, value_name = "TIME", value_parser = beginning)]
     since: Option<Since>,
-    /// End with what happened until then: now, a duration such as 10m for that long ago, or a moment
-    #[arg(long, value_name = "WHEN")]
+    /// Stop at this time: now, a relative time (10m, meaning 10 minutes ago) or a timestamp
+    #[arg(long, value_name = "TIME")]
     until: Option<When>,
-    /// Only what has this, such as type=node, event=failed or service=web; the same key again: either
+    /// Filter events by type, event, node, service, task or network, such as type=node or
+    /// event=failed. Repeat a key to match any of its values
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = value::pair)]
     filter: Vec<(String, String)>,
-    /// How to print: a line each, json, or fields such as '{{.Index}} {{.Message}}'
+    /// Output format: json, or a template such as '{{.Index}} {{.Message}}' [default: one line per
+    /// event]
     #[arg(long, value_parser = shape, default_value = "table", hide_default_value = true, env = "CLUSTER_FORMAT")]
     format: Shape,
-    // What it does anyway: for those who know it from logs.
+    /// Stream new events; this is the default, and the flag is accepted for consistency with `logs`
     #[arg(long, hide = true, conflicts_with = "until")]
     follow: bool,
 }
 
-/// The filters that it knows.
+/// The supported `--filter` keys.
 const FILTERS: &[&str] = &["type", "event", "node", "service", "task", "network"];
 
-/// `--since`.
+/// Parses `--since` as an event index or a time.
 fn beginning(text: &str) -> Result<Since, String> {
     match read_place(text) {
         Some(place) => Ok(Since::After(place)),
@@ -52,15 +61,15 @@ fn beginning(text: &str) -> Result<Since, String> {
 }
 
 impl Events {
-    /// Prints the events as they come.
+    /// Prints events as they arrive.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         if let Shape::Template(template) = &self.format {
             template.check(&event_json(&pb::Event::default()))?;
             if template.is_table() {
-                return Err(Failure::usage("events come one by one, not as a table").fix("leave `table` out of --format"));
+                return Err(Failure::usage("events are streamed and cannot be formatted as a table").fix("remove `table` from --format"));
             }
         }
-        // Not by this host's clock, which may be behind that of the managers.
+        // `--until now` does not use the local clock, which may be behind the managers' clocks.
         let past_only = self.until == Some(When::Ago(Duration::ZERO));
         let request = pb::EventsRequest {
             since: self.since,
@@ -76,7 +85,7 @@ impl Events {
     }
 }
 
-/// Each list has what was given for its key.
+/// Groups the `--filter` values by key.
 fn filter(given: &[(String, String)]) -> Result<pb::EventFilter, Failure> {
     let mut given = filters(given, FILTERS)?;
     let mut take = |key| given.remove(key).unwrap_or_default().into_iter().map(str::to_owned).collect();
@@ -98,6 +107,7 @@ fn text(format: &Shape, events: &[pb::Event]) -> String {
     }
 }
 
+/// Formats an event as a line such as
 /// `2026-11-23T17:00:00.123Z task web.3 failed on m2: exit code 1`.
 fn line(event: &pb::Event) -> String {
     let words = [&event.r#type, &event.name, &event.words];

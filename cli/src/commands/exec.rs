@@ -1,4 +1,4 @@
-//! `cluster exec`: a command in a running container, wherever it is.
+//! `cluster exec`: runs a command in a running container on any node.
 
 mod all;
 
@@ -14,49 +14,62 @@ use crate::detach::Keys;
 use crate::spec::env;
 use crate::{print, terminal};
 
-/// Flags of `exec`.
+/// Arguments of `cluster exec`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Open a shell in one of a service's containers
+  cluster exec -it web sh
+
+  # Run a command in a specific replica
+  cluster exec web.3 cat /etc/hosts
+
+  # Run a command in every replica
+  cluster exec --all web nginx -s reload")]
 pub(crate) struct Exec {
-    /// Pass standard input on
+    /// Forward standard input to the command
     #[arg(short, long)]
     interactive: bool,
-    /// Give the command a terminal
+    /// Allocate a pseudo-TTY
     #[arg(short, long)]
     tty: bool,
-    /// Keys that leave it running: it goes on until it ends, or the daemon of its host is restarted
+    /// Key sequence for detaching. The command keeps running until it exits or its node's daemon
+    /// restarts
     #[arg(long, value_name = "KEYS", default_value = "ctrl-p,ctrl-q")]
     detach_keys: Keys,
-    /// Leave it running, and do not wait
+    /// Run the command in the background
     #[arg(short, long, conflicts_with_all = ["interactive", "tty", "all"])]
     detach: bool,
-    /// In every running container of the service, with its name before each line
+    /// Run the command in every running container of the service, and prefix each output line with
+    /// the task name
     #[arg(long, conflicts_with_all = ["interactive", "tty"])]
     all: bool,
-    /// Variable; a name alone takes the value from here
+    /// Set an environment variable; KEY alone copies the value from the local environment
     #[arg(short, long, value_name = "KEY=VALUE")]
     env: Vec<String>,
-    /// File with variables
+    /// Read environment variables from a file
     #[arg(long, value_name = "FILE")]
     env_file: Vec<std::path::PathBuf>,
-    /// User, with or without a group: names or numbers
+    /// User and optional group, by name or numeric ID
     #[arg(short, long, value_name = "USER[:GROUP]", default_value = "", hide_default_value = true)]
     user: String,
     /// Working directory in the container
     #[arg(short, long, value_name = "DIR", default_value = "", hide_default_value = true)]
     workdir: String,
-    /// Service or task: a name such as web or web.3, or an id. Of a service one task is chosen that serves
+    /// Service or task, by name (web, web.3) or ID. For a service, one of its running tasks is
+    /// chosen
     #[arg(value_name = "SERVICE")]
     reference: String,
-    /// The command and its arguments
+    /// Command to run, and its arguments
     #[arg(required = true, value_name = "COMMAND", trailing_var_arg = true, allow_hyphen_values = true)]
     command: Vec<String>,
 }
 
 impl Exec {
-    /// Runs it, and ends as it ends.
+    /// Runs the command and passes its exit code through.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         if self.interactive && self.tty && !terminal::is_input() {
-            return Err(Failure::usage("the input device is not a TTY").fix("leave -t out: -i alone passes on what is piped in"));
+            return Err(Failure::usage("the input device is not a TTY").fix("omit -t; -i is enough to forward piped input"));
         }
         let wanted = What::Exec(pb::Exec {
             command: self.command,
@@ -91,7 +104,7 @@ impl Exec {
     }
 }
 
-/// The command ends as the program did.
+/// Converts the exit code of the remote program into the result of this command.
 pub(super) fn ended(code: Result<u8, Failure>) -> Result<(), Failure> {
     match code? {
         0 => Ok(()),
@@ -99,12 +112,12 @@ pub(super) fn ended(code: Result<u8, Failure>) -> Result<(), Failure> {
     }
 }
 
-/// Prints all that is said. The exit code.
+/// Copies the remote program's output to stdout and stderr, and returns its exit code.
 pub(super) async fn show(call: &mut Call) -> Result<u8, Failure> {
     loop {
         match call.next().await? {
             Heard::Output(bytes) => print::bytes(&bytes)?,
-            // Nobody is left to be told when stderr is gone.
+            // A failed write to stderr cannot be reported anywhere.
             Heard::Errors(bytes) => drop(std::io::stderr().lock().write_all(&bytes)),
             Heard::OutputEnds => {}
             Heard::Exited(code) => return Ok(code),

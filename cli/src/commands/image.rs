@@ -1,4 +1,4 @@
-//! `cluster image`: the images of this host and of the cluster.
+//! `cluster image`: manages the images of this host and of the cluster.
 
 pub(crate) mod build;
 mod history;
@@ -19,38 +19,38 @@ pub(super) use publish::publish;
 use clap::Subcommand;
 use cluster_client::{Client, Failure};
 
-/// The verbs of images.
+/// Subcommands of `cluster image`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Image {
-    /// Build an image from a Dockerfile, on this host
+    /// Build an image from a Dockerfile
     Build(Box<build::Build>),
-    /// Take images from an archive (OCI, or of docker save)
+    /// Load images from an OCI or `docker save` archive
     #[command(visible_alias = "load")]
     Import(import::Import),
-    /// Show what was done to make an image
+    /// Show the history of an image
     History(history::History),
-    /// Show all of an image
+    /// Show detailed information about images
     Inspect(inspect::Inspect),
-    /// Fetch an image from a registry
+    /// Pull an image from a registry
     Pull(pull::Pull),
-    /// Send an image to a registry
+    /// Push an image to a registry
     Push(push::Push),
-    /// Write images into an archive that docker can load
+    /// Save images to a tar archive that `docker load` accepts
     Save(save::Save),
-    /// Give an image one more name
+    /// Add a tag to an image
     Tag(tag::Tag),
-    /// Remove the images that no container of this host uses
+    /// Remove unused images and the build cache from this host
     Prune(prune::Prune),
-    /// List the images
+    /// List images
     #[command(visible_alias = "list")]
     Ls(ls::Ls),
-    /// Remove images from this host, and their names from the cluster
+    /// Remove images from this host, and their tags from the cluster
     #[command(visible_alias = "remove")]
     Rm(rm::Rm),
 }
 
 impl Image {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match self {
             Self::Build(build) => build.run(client).await,

@@ -1,4 +1,4 @@
-//! `cluster init`: a new cluster with this host as its first manager.
+//! `cluster init`: creates a cluster with this host, or a remote host, as its first manager.
 
 use clap::Args;
 use cluster_api::pb;
@@ -9,39 +9,53 @@ use super::unlock_key::advice;
 use crate::print;
 use crate::setup::{Access, Ask, First, Machines, Part, Standing};
 
-/// Flags of `init`.
+/// Arguments of `cluster init`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Create a cluster on this host, whose daemon must be running
+  cluster init
+
+  # Install cluster on a remote host over ssh and create the cluster there
+  cluster init root@10.0.0.1
+
+  # Choose the advertised address and the address pool
+  cluster init --advertise-addr 10.0.0.1 --addr-pool 10.200.0.0/14")]
 pub(crate) struct Init {
-    /// Machine with Linux and an ssh server that becomes the first manager; this host when absent
+    /// Linux host to set up over ssh as the first manager [default: this host]
     #[arg(value_name = "USER@HOST")]
     pub(crate) machine: Option<Destination>,
     #[command(flatten)]
     access: Access,
-    /// Name of the cluster, for people; made up when absent
+    /// Display name of the cluster [default: generated]
     #[arg(long)]
     name: Option<String>,
-    /// HOST[:PORT] under which other nodes reach this one [default: the HOST of USER@HOST, or the host's only address]
+    /// Address at which other nodes reach this node [default: the HOST of USER@HOST, or the host's
+    /// only address]
     #[arg(long, value_name = "HOST[:PORT]", env = "CLUSTER_ADVERTISE_ADDR")]
     advertise_addr: Option<String>,
-    /// Addresses of containers, services and nodes within the cluster, used nowhere around its hosts. Cannot change [default: 10.84.0.0/14]
+    /// Address pool for containers, services and nodes. Must not overlap any network that the hosts
+    /// use. Cannot be changed later [default: 10.84.0.0/14]
     #[arg(long, alias = "default-addr-pool", value_name = "SUBNET")]
     addr_pool: Option<Subnet>,
-    /// Prefix of the subnet of a network that asks for none. Cannot change [default: 8 more than that of --addr-pool, or without it: 21]
-    #[arg(long, alias = "default-addr-pool-mask-length", value_name = "PREFIX", value_parser = clap::value_parser!(u8).range(8..=29))]
+    /// Default prefix length of network subnets. Cannot be changed later [default: that of
+    /// --addr-pool plus 8; without --addr-pool: 21]
+    #[arg(long, alias = "default-addr-pool-mask-length", value_name = "LENGTH", value_parser = clap::value_parser!(u8).range(8..=29))]
     network_size: Option<u8>,
-    /// UDP port that carries the containers' traffic between hosts. Cannot change [default: 4789]
+    /// UDP port for container traffic between nodes (VXLAN). Cannot be changed later [default:
+    /// 4789]
     #[arg(long, alias = "data-path-port", value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     data_port: Option<u16>,
-    /// Lock managers that start again until people unlock them, with a key that is shown now
+    /// Require an unlock key whenever a manager restarts, and print that key
     #[arg(long)]
     autolock: bool,
 }
 
 impl Init {
-    /// Makes the cluster; prints the node's id, and in words what comes next.
+    /// Creates the cluster. Prints the node ID to stdout and the next steps to stderr.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         if self.access.is_given() {
-            return Err(Failure::usage("-i and --binary are for another machine").fix("name it: cluster init USER@HOST"));
+            return Err(Failure::usage("-i and --binary apply only to a remote host").fix("specify the host: cluster init USER@HOST"));
         }
         let made = outcome(client.local()?.init(pb::InitRequest::from(self.wanted()))).await?;
         print::words(&words(&made));
@@ -49,7 +63,7 @@ impl Init {
         print::data(&format!("{}\n", made.node_id))
     }
 
-    /// The same on a machine that has nothing yet.
+    /// Installs the daemon on a remote host over ssh and creates the cluster there.
     pub(crate) async fn run_on(self) -> Result<(), Failure> {
         let Some(to) = &self.machine else { return Ok(()) };
         let part = Part::First(self.wanted());
@@ -71,7 +85,7 @@ impl Init {
         Ok(())
     }
 
-    /// What is empty or zero the daemon fills in.
+    /// Returns the cluster options. The daemon replaces empty and zero values with defaults.
     fn wanted(&self) -> First {
         First {
             name: self.name.clone().unwrap_or_default(),
@@ -84,34 +98,34 @@ impl Init {
     }
 }
 
-/// What a manager is unlocked with, when it is to be locked.
+/// Formats the unlock key. Returns an empty string if autolock is off.
 fn key(unlock_key: &str) -> String {
     if unlock_key.is_empty() { String::new() } else { format!("\nUnlock key:     {unlock_key}\n{}", advice()) }
 }
 
-/// What the user needs next, who is not on that machine.
+/// Formats the result and the next steps after setting up a remote host.
 fn words_on(to: &Destination, made: &Standing) -> String {
     let Standing { hostname, cluster, address, reason, was_member, .. } = made;
     let begin = if *was_member {
-        format!("Cluster {cluster} was there already, with {hostname} as a manager. Nothing was changed.")
+        format!("Cluster {cluster} already exists, with {hostname} as a manager. Nothing was changed.")
     } else {
         format!("Cluster {cluster} is ready. {hostname} is its first manager, at {address} ({reason}).")
     };
     [
         begin,
         String::new(),
-        format!("Talk to it:     export CLUSTER_HOST={to}"),
-        "Add machines:   cluster node add USER@HOST...     (--manager: as managers)".to_owned(),
+        format!("Connect to it:  export CLUSTER_HOST={to}"),
+        "Add nodes:      cluster node add USER@HOST...     (use --manager to add managers)".to_owned(),
         "Try it:         cluster service create --name web --replicas 3 IMAGE".to_owned(),
     ]
     .join("\n")
 }
 
-/// What the user needs next.
+/// Formats the result and the next steps after initializing this host.
 pub(crate) fn words(made: &pb::InitResponse) -> String {
     let pb::InitResponse { cluster_name, advertise_address, advertise_reason, worker_token, address_pool, .. } = made;
     let reason = if advertise_reason.is_empty() { String::new() } else { format!(" ({advertise_reason})") };
-    // An older daemon does not report its pool.
+    // Older daemons do not report their address pool.
     let pool = match address_pool.as_str() {
         "" => String::new(),
         pool => format!("\nContainers get addresses from {pool}, so the hosts cannot reach other machines in that range."),
@@ -131,7 +145,7 @@ mod tests {
     use clap::CommandFactory;
     use cluster_types::NetworkPool;
 
-    /// The help names the defaults, which are the daemon's.
+    /// The defaults in the help text must match the daemon's.
     #[test]
     fn the_defaults_in_the_help_are_those_of_the_pool() {
         let mut command = crate::arguments::Arguments::command();

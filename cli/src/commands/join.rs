@@ -1,4 +1,4 @@
-//! `cluster join`: this host becomes a node of a cluster.
+//! `cluster join`: joins this host to a cluster.
 
 use clap::Args;
 use cluster_api::pb;
@@ -8,24 +8,32 @@ use futures::StreamExt;
 
 use crate::print;
 
-/// Flags of `join`.
+/// Arguments of `cluster join`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Join with the token that `cluster join-token worker` printed on a manager
+  cluster join --token TOKEN 10.0.0.1:4740
+
+  # Choose the address on a host that has several
+  cluster join --token TOKEN --advertise-addr 10.0.0.5 10.0.0.1:4740")]
 pub(crate) struct Join {
-    /// What `cluster join-token` printed
+    /// Join token, as printed by `cluster join-token`
     #[arg(long, env = "CLUSTER_JOIN_TOKEN", hide_env_values = true)]
     token: String,
-    /// HOST:PORT of a manager
+    /// Address of a manager
     #[arg(value_name = "HOST:PORT")]
     address: String,
-    /// HOST[:PORT] under which other nodes reach this one; found when absent
+    /// Address at which other nodes reach this node [default: auto-detected]
     #[arg(long, value_name = "HOST[:PORT]", env = "CLUSTER_ADVERTISE_ADDR")]
     advertise_addr: Option<String>,
 }
 
 impl Join {
-    /// Joins; each check is a line.
+    /// Joins the cluster and prints one line per preflight check.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        // Before anything is sent: a token that was cut off in copying is the usual mistake.
+        // Validate the token before sending anything, because a truncated copy is the most common
+        // mistake.
         self.token
             .parse::<JoinToken>()
             .map_err(|error| Failure::new("E0104", error.to_string()).exit(Exit::Denied).note("Nothing was changed."))?;
@@ -38,23 +46,23 @@ impl Join {
                 print::words(&line(&check));
             }
             if !check.node_id.is_empty() {
-                print::words(&format!("ok  this host is a {} of the cluster now", role(check.role)));
+                print::words(&format!("ok  this host joined the cluster as a {}", role(check.role)));
                 return print::data(&format!("{}\n", check.node_id));
             }
         }
-        Err(Failure::new("E0503", "the daemon ended the join without a result")
+        Err(Failure::new("E0503", "the daemon closed the join stream without a result")
             .exit(Exit::Unavailable)
-            .fix("see why: journalctl -u cluster"))
+            .fix("check the daemon's log: journalctl -u cluster"))
     }
 }
 
-/// `  ok    reach 10.0.0.1:4740        3 ms`.
+/// Formats a check as a line such as `  ok    reach 10.0.0.1:4740        3 ms`.
 fn line(check: &pb::JoinResponse) -> String {
     let word = if check.skipped { "skip" } else { "ok" };
     format!("  {word:<5} {:<28} {}", check.check, check.result).trim_end().to_owned()
 }
 
-/// The word for a role's number.
+/// Returns the name of a protobuf role value.
 pub(crate) fn role(number: i32) -> &'static str {
     match pb::Role::try_from(number) {
         Ok(pb::Role::ManagerNode) => "manager",

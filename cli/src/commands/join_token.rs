@@ -1,4 +1,4 @@
-//! `cluster join-token`: what another host needs to join.
+//! `cluster join-token`: prints or rotates a join token.
 
 use clap::{Args, ValueEnum};
 use cluster_api::pb;
@@ -6,31 +6,38 @@ use cluster_client::{Client, Failure, answer, request_id};
 
 use crate::print;
 
-/// Flags of `join-token`.
+/// Arguments of `cluster join-token`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Print the command that joins a worker
+  cluster join-token worker
+
+  # Replace a leaked manager token
+  cluster join-token --rotate manager")]
 pub(crate) struct JoinToken {
-    /// The role that the token gives
+    /// Role of the nodes that join with the token
     #[arg(value_enum)]
     role: Role,
-    /// Make a new token; the old one no longer lets anyone in
+    /// Generate a new token and invalidate the old one
     #[arg(long)]
     rotate: bool,
-    /// Only the token
+    /// Print only the token
     #[arg(short, long)]
     quiet: bool,
 }
 
-/// The role that a token gives.
+/// The role that a join token grants.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Role {
     /// Runs containers
     Worker,
-    /// Also keeps the cluster's state
+    /// Runs containers and manages the cluster state
     Manager,
 }
 
 impl JoinToken {
-    /// Prints the token, and in words the whole command.
+    /// Prints the complete join command, or only the token with `--quiet`.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let (role, noun) = match self.role {
             Role::Worker => (pb::Role::WorkerNode, "worker"),
@@ -42,10 +49,10 @@ impl JoinToken {
             return print::data(&format!("{}\n", found.token));
         }
         if self.rotate {
-            print::words(&format!("The {noun} token was replaced: the old one no longer lets anyone in."));
+            print::words(&format!("The {noun} join token was rotated. The old token is no longer valid."));
         }
         let address = found.addresses.first().map_or("HOST:4740", String::as_str);
-        print::words(&format!("To add a {noun}, run this there (its daemon must run):"));
+        print::words(&format!("To add a {noun}, start the daemon on the new host and run:"));
         print::data(&format!("cluster join --token {} {address}\n", found.token))
     }
 }

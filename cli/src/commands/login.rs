@@ -1,4 +1,5 @@
-//! `cluster login`: who the cluster is to a registry outside. The managers keep it; no task, and no host that is no manager, gets the password.
+//! `cluster login`: stores the cluster's credentials for an external registry. Only managers hold
+//! the password; tasks and workers never receive it.
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
@@ -8,41 +9,49 @@ use cluster_types::DEFAULT_REGISTRY;
 
 use crate::{print, terminal};
 
-/// Names that docker's own registry has besides.
+/// Alternative hostnames of Docker Hub.
 const DOCKER: [&str; 3] = ["index.docker.io", "registry-1.docker.io", "hub.docker.com"];
 
-/// Flags of `login`.
+/// Arguments of `cluster login`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Log in to Docker Hub interactively
+  cluster login
+
+  # Log in to another registry from a script
+  cluster login -u ann --password-stdin ghcr.io < token.txt")]
 pub(crate) struct Login {
-    /// Registry, such as ghcr.io or registry.example:5000; Docker Hub when absent
+    /// Registry, such as ghcr.io or registry.example:5000 [default: Docker Hub]
     #[arg(value_name = "REGISTRY", default_value = DEFAULT_REGISTRY, hide_default_value = true)]
     registry: String,
-    /// User there; asked for on a terminal when absent
+    /// Username; prompted for if omitted on a terminal
     #[arg(short, long, alias = "user", value_name = "USER")]
     username: Option<String>,
     /// Read the password from standard input
     #[arg(long)]
     password_stdin: bool,
-    /// Get credentials from the program docker-credential-NAME on the managers each time, for passwords that expire
+    /// Run docker-credential-NAME on the managers to get credentials on demand, for registries
+    /// whose passwords expire
     #[arg(long, value_name = "NAME", conflicts_with_all = ["username", "password_stdin"], value_parser = NonEmptyStringValueParser::new())]
     credential_helper: Option<String>,
 }
 
 impl Login {
-    /// Has the managers try it and keep it.
+    /// Sends the credentials to the managers, which verify and store them.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let registry = host(&self.registry);
         let mut request = pb::SetLoginRequest { registry: registry.clone(), request_id: request_id(), ..Default::default() };
         let done = if let Some(helper) = self.credential_helper {
             request.helper.clone_from(&helper);
-            format!("ok  the cluster logs in to {registry} with docker-credential-{helper}, which every manager must have")
+            format!("ok  the cluster will log in to {registry} with docker-credential-{helper}, which must be installed on every manager")
         } else {
             (request.user, request.password) = self.read_credentials(&registry)?;
-            format!("ok  the cluster is {} at {registry}: its hosts can run the images there", request.user)
+            format!("ok  logged in as {} at {registry}; all nodes can now run its images", request.user)
         };
         let token_server = answer(client.images().set_login(request)).await?.token_server;
         if !token_server.is_empty() {
-            print::words(&format!("note: {registry} has its token server at {token_server}, which receives the password"));
+            print::words(&format!("note: {registry} uses the token server {token_server}, which will receive the password"));
         }
         print::words(&done);
         Ok(())
@@ -53,13 +62,14 @@ impl Login {
         let user = match self.username {
             Some(user) => user,
             None if asks => terminal::line("Username: ")?,
-            None => return Err(Failure::usage("no user is given").fix(format!("cluster login -u USER --password-stdin {registry} <FILE"))),
+            None => return Err(Failure::usage("no username was provided").fix(format!("cluster login -u USER --password-stdin {registry} <FILE"))),
         };
         Ok((user, if asks { terminal::secret("Password: ")? } else { terminal::piped()? }))
     }
 }
 
-/// The host of a registry as images name it. Docker's users also know it as a URL.
+/// Returns the registry host as it appears in image names. Also accepts a URL, as `docker login`
+/// does.
 pub(super) fn host(text: &str) -> String {
     let host = text.trim_start_matches("https://").split('/').next().unwrap_or_default();
     if DOCKER.contains(&host) { DEFAULT_REGISTRY.to_owned() } else { host.to_owned() }

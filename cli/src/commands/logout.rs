@@ -1,4 +1,4 @@
-//! `cluster logout`: the managers forget who the cluster is to a registry outside.
+//! `cluster logout`: removes the cluster's credentials for an external registry.
 
 use clap::Args;
 use cluster_api::pb;
@@ -8,16 +8,16 @@ use cluster_types::DEFAULT_REGISTRY;
 use super::login::host;
 use crate::print;
 
-/// Flags of `logout`.
+/// Arguments of `cluster logout`.
 #[derive(Debug, Args)]
 pub(crate) struct Logout {
-    /// Registry; Docker Hub when absent
+    /// Registry to log out of [default: Docker Hub]
     #[arg(value_name = "REGISTRY", default_value = DEFAULT_REGISTRY, hide_default_value = true)]
     registry: String,
 }
 
 impl Logout {
-    /// What hosts have of its images stays.
+    /// Removes the credentials. Images that were already pulled remain on the nodes.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let registry = host(&self.registry);
         let request = pb::RemoveNamedRequest { reference: registry.clone(), request_id: request_id() };

@@ -1,5 +1,5 @@
-//! `cluster logs` and `cluster service logs`: lines of the containers of stacks, services and tasks, from the hosts that have them, in the order of
-//! their times.
+//! `cluster logs` and `cluster service logs`: fetches the container logs of stacks, services and
+//! tasks from their nodes, merged by timestamp.
 
 mod style;
 
@@ -16,10 +16,21 @@ use crate::print;
 use crate::render::age;
 use style::{Open, Style};
 
-/// Flags of `logs`.
+/// Arguments of `cluster logs`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Follow the logs of the Compose application in this directory
+  cluster logs -f
+
+  # Show the last ten minutes of two services, with timestamps
+  cluster logs --since 10m -t web api
+
+  # Show the HTTP access log of a service
+  cluster logs --requests web")]
 pub(crate) struct Logs {
-    /// Stacks, services or tasks, such as shop, web or web.3; the stack of the compose file that is here when none is named
+    /// Stacks, services or tasks, such as shop, web or web.3 [default: the stack of the Compose
+    /// file in the current directory]
     #[arg(value_name = "STACK|SERVICE")]
     references: Vec<String>,
     #[command(flatten)]
@@ -27,11 +38,11 @@ pub(crate) struct Logs {
 }
 
 impl Logs {
-    /// Prints what all of them wrote.
+    /// Prints the merged logs.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let here = || Files::default().load().map(|loaded| vec![loaded.project.name]);
         let references = if self.references.is_empty() {
-            here().map_err(|failure| failure.fix("name a stack or a service: cluster logs NAME"))?
+            here().map_err(|failure| failure.fix("specify a stack or service: cluster logs NAME"))?
         } else {
             self.references
         };
@@ -39,31 +50,31 @@ impl Logs {
     }
 }
 
-/// Which lines, and how they look.
+/// The flags that select and format log lines.
 #[derive(Debug, Args)]
 pub(crate) struct Shown {
-    /// Go on with new lines
+    /// Follow the log output
     #[arg(short, long)]
     follow: bool,
-    /// The last requests of their routes in the place of what they wrote, as JSON from each host
+    /// Show the HTTP access log of the routes, as JSON, instead of the container output
     #[arg(long)]
     requests: bool,
-    /// Lines from the end of each task's log: a number or all
+    /// Number of lines to show from the end of each task's log, or all
     #[arg(short = 'n', long, value_name = "N", value_parser = tail, default_value = "all")]
     tail: Tail,
-    /// Only lines since then: a duration such as 10m, or a moment such as 2026-11-23T17:00:00Z
-    #[arg(long, value_name = "WHEN")]
+    /// Show logs since a relative time (10m) or a timestamp (2026-11-23T17:00:00Z)
+    #[arg(long, value_name = "TIME")]
     since: Option<When>,
-    /// Show when each line was written
+    /// Show timestamps
     #[arg(short, long)]
     timestamps: bool,
-    /// Only the lines, without the task in front
+    /// Do not prefix lines with the task and node
     #[arg(long)]
     raw: bool,
-    /// Leave the ids out that tell tasks of one name apart
+    /// Omit the IDs that distinguish tasks with the same name
     #[arg(long)]
     no_task_ids: bool,
-    /// Whole ids
+    /// Do not truncate task IDs
     #[arg(long)]
     no_trunc: bool,
 }
@@ -74,12 +85,12 @@ struct Tail(Option<u64>);
 fn tail(text: &str) -> Result<Tail, String> {
     match text {
         "all" => Ok(Tail(None)),
-        text => text.parse().map(|lines| Tail(Some(lines))).map_err(|_| format!("`{text}` is neither a number nor all")),
+        text => text.parse().map(|lines| Tail(Some(lines))).map_err(|_| format!("expected a number or `all`, got `{text}`")),
     }
 }
 
 impl Shown {
-    /// Prints the lines in the order of their times: those that a container wrote to stderr go to stderr.
+    /// Prints the lines in timestamp order. Lines from a container's stderr go to stderr.
     pub(crate) async fn print(&self, client: &Client, mut references: Vec<String>) -> Result<(), Failure> {
         let begun = age::now().0;
         let since_ms = self.since.map(|since| since.from(Timestamp(begun)).0);
@@ -99,7 +110,8 @@ impl Shown {
             Err(status) if asked.more.is_empty() => return Err(client.suggest::<ServiceView>(&reference, status.into()).await),
             Err(status) => return Err(status.into()),
         };
-        // A stream ends early when the leader changes or its host is lost.
+        // The stream breaks when the leader changes or its host is lost, so resume it after the
+        // last printed line.
         while self.pass_on(&mut items, &mut printed, &mut open).await?.is_some() {
             let rest = printed.go_on(&asked, begun);
             let open = async || Ok(client.control().logs(rest.clone()).await?.into_inner());
@@ -108,7 +120,7 @@ impl Shown {
         Ok(())
     }
 
-    /// Prints what comes; why it came no further, if it did not end.
+    /// Prints lines until the stream ends. Returns the status if the stream failed.
     async fn pass_on(
         &self,
         items: &mut Streaming<pb::LogsResponse>,

@@ -1,4 +1,4 @@
-//! `cluster network`: what containers reach each other through.
+//! `cluster network`: manages overlay networks.
 
 mod create;
 mod inspect;
@@ -8,15 +8,15 @@ mod rm;
 use clap::Subcommand;
 use cluster_client::{Client, Failure};
 
-/// The verbs of networks.
+/// Subcommands of `cluster network`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Network {
     /// Create a network
     Create(create::Create),
-    /// List the networks
+    /// List networks
     #[command(visible_alias = "list")]
     Ls(ls::Ls),
-    /// Print everything about networks
+    /// Show detailed information about networks
     Inspect(inspect::Inspect),
     /// Remove networks
     #[command(visible_alias = "remove")]
@@ -24,7 +24,7 @@ pub(crate) enum Network {
 }
 
 impl Network {
-    /// What can be said without a daemon: fails when a flag was given that is not honoured yet.
+    /// Returns an error if an unsupported flag was given. Does not contact the daemon.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         match self {
             Self::Create(create) => create.check(),
@@ -32,7 +32,7 @@ impl Network {
         }
     }
 
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match self {
             Self::Create(create) => create.run(client).await,

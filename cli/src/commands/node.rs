@@ -1,4 +1,4 @@
-//! `cluster node`: the hosts of the cluster.
+//! `cluster node`: manages the nodes of the cluster.
 
 mod add;
 mod drain;
@@ -11,25 +11,25 @@ mod update;
 use clap::Subcommand;
 use cluster_client::{Client, Failure, NodeView};
 
-/// The verbs of nodes.
+/// Subcommands of `cluster node`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Node {
-    /// Make machines nodes of the cluster, over ssh
+    /// Install cluster on remote hosts over ssh and join them as nodes
     Add(add::Add),
-    /// List the nodes
+    /// List nodes
     #[command(visible_alias = "list")]
     Ls(ls::Ls),
-    /// Print everything about nodes
+    /// Show detailed information about nodes
     Inspect(inspect::Inspect),
     /// List the tasks on nodes
     Ps(ps::Ps),
-    /// Change availability, labels or the role of a node
+    /// Update the availability, labels or role of a node
     Update(update::Update),
-    /// Move the tasks of a node away, and wait until none is left
+    /// Move all tasks off a node and wait until it is empty
     Drain(drain::DrainNode),
-    /// Make nodes managers
+    /// Promote workers to managers
     Promote(update::Promote),
-    /// Make managers workers
+    /// Demote managers to workers
     Demote(update::Demote),
     /// Remove nodes from the cluster
     #[command(visible_alias = "remove")]
@@ -37,7 +37,7 @@ pub(crate) enum Node {
 }
 
 impl Node {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match self {
             Self::Add(add) => add.run(client).await,
@@ -53,14 +53,14 @@ impl Node {
     }
 }
 
-/// The node that a reference means; `self` is this host.
+/// Looks up a node by hostname or ID. `self` refers to this host.
 async fn resolve(client: &Client, reference: &str) -> Result<cluster_client::NodeView, Failure> {
     if reference != "self" {
         return client.one::<NodeView>(reference).await;
     }
     let own = client.own_node().await;
     if own.is_empty() {
-        Err(Failure::usage("this host is no node, or cannot say which: name the node"))
+        Err(Failure::usage("cannot determine this host's node; specify a node by hostname or ID"))
     } else {
         client.one::<NodeView>(&own).await
     }

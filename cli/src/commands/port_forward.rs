@@ -1,5 +1,5 @@
-//! `cluster port-forward`: ports of a container on this host's loopback. Each connection finds its own way, so that the next one goes to another
-//! replica when one has ended.
+//! `cluster port-forward`: forwards local ports, on loopback by default, to a container. Each
+//! connection is routed separately, so new connections go to another replica after one exits.
 
 use std::net::Ipv4Addr;
 
@@ -12,41 +12,49 @@ use tokio::net::TcpListener;
 
 use crate::print;
 
-/// Flags of `port-forward`.
+/// Arguments of `cluster port-forward`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Reach a database at 127.0.0.1:5432
+  cluster port-forward db 5432
+
+  # Forward local port 8080 to port 80 of a specific replica
+  cluster port-forward web.2 8080:80")]
 pub(crate) struct PortForward {
-    /// Address of this host to listen at
+    /// Local address to listen on
     #[arg(long, value_name = "ADDRESS", default_value_t = Ipv4Addr::LOCALHOST)]
     address: Ipv4Addr,
-    /// Service or task: a name such as web or web.3, or an id
+    /// Service or task, by name (web, web.3) or ID
     #[arg(value_name = "SERVICE")]
     reference: String,
-    /// Port of the container, or LOCAL:PORT; 0:PORT takes any free port here
+    /// Container port, optionally with a different local port; 0:PORT picks a free local port
     #[arg(required = true, value_name = "[LOCAL:]PORT", value_parser = ports)]
     ports: Vec<(u16, u16)>,
 }
 
-/// `8080:80`, or the same port on both sides.
+/// Parses `LOCAL:PORT`, or a single port that is used on both sides.
 fn ports(text: &str) -> Result<(u16, u16), String> {
     let (local, remote) = text.split_once(':').unwrap_or((text, text));
-    let wrong = || format!("`{text}` is neither a port such as 80 nor LOCAL:PORT such as 8080:80");
+    let wrong = || format!("invalid port `{text}`: expected PORT or LOCAL:PORT, such as 80 or 8080:80");
     let (local, remote) = (local.parse().map_err(|_| wrong())?, remote.parse().map_err(|_| wrong())?);
     if remote == 0 { Err(wrong()) } else { Ok((local, remote)) }
 }
 
 impl PortForward {
-    /// Listens until it is ended.
+    /// Forwards connections until the process is interrupted.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let mut listeners = Vec::with_capacity(self.ports.len());
         for (local, remote) in &self.ports {
             let listener = TcpListener::bind((self.address, *local)).await;
             let taken = |error| {
-                Failure::new("E0902", format!("cannot listen at {}:{local}: {error}", self.address))
-                    .fix(format!("choose another port: cluster port-forward {} 0:{remote}", self.reference))
+                Failure::new("E0902", format!("cannot listen on {}:{local}: {error}", self.address))
+                    .fix(format!("use a free local port: cluster port-forward {} 0:{remote}", self.reference))
             };
             listeners.push((listener.map_err(taken)?, *remote));
         }
-        // A name that does not exist, or a service without containers, is said before anybody connects.
+        // Connect once up front, so that an unknown name or a service without containers is
+        // reported immediately.
         let port = self.ports.first().map_or(0, |(_, remote)| u32::from(*remote));
         let first = Call::open(client, &self.reference, What::Connect(pb::Connect { port })).await?.reached.clone();
         for (listener, remote) in &listeners {

@@ -1,4 +1,5 @@
-//! `cluster rebalance`: evens out replicated services over the nodes, with as few moves as that takes.
+//! `cluster rebalance`: spreads replicated services evenly across the nodes with as few moves as
+//! possible.
 
 use clap::Args;
 use cluster_api::pb;
@@ -9,22 +10,30 @@ use crate::print;
 use crate::render::output::Format;
 use crate::render::table::table;
 
-/// Flags of `rebalance`.
+/// Arguments of `cluster rebalance`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Preview the moves, for example after adding a node
+  cluster rebalance --dry-run
+
+  # Rebalance one service
+  cluster rebalance web")]
 pub(crate) struct Rebalance {
-    /// Service: name or id; all services when absent
+    /// Service name or ID [default: all services]
     #[arg(value_name = "SERVICE", default_value = "", hide_default_value = true)]
     service: String,
-    /// Say what would move; move nothing
+    /// Show which tasks would move, without moving them
     #[arg(long)]
     dry_run: bool,
-    /// How to print
+    /// Output format
     #[arg(long, value_enum, default_value_t, hide_default_value = true, env = "CLUSTER_FORMAT")]
     format: Format,
 }
 
 impl Rebalance {
-    /// Prints the moves. They go on by themselves, within the limits of each service's updates.
+    /// Prints the planned moves. They proceed in the background, within each service's update
+    /// limits.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let request = pb::RebalanceRequest { service: self.service.clone(), dry_run: self.dry_run, request_id: request_id() };
         let moves = match answer(client.control().rebalance(request)).await {
@@ -40,8 +49,8 @@ impl Rebalance {
         let tasks = if moves.len() == 1 { "1 task".to_owned() } else { format!("{} tasks", moves.len()) };
         print::words(&match (moves.is_empty(), self.dry_run) {
             (true, _) => "ok  nothing to move: the tasks are spread evenly".to_owned(),
-            (false, true) => format!("{tasks} would move     do it: cluster rebalance {}", self.service).trim_end().to_owned(),
-            (false, false) => format!("ok  {tasks} to move, within the limits of the services' updates     see it: cluster service ps"),
+            (false, true) => format!("{tasks} would move. To apply: cluster rebalance {}", self.service).trim_end().to_owned(),
+            (false, false) => format!("ok  moving {tasks}, within each service's update limits. To check the progress: cluster service ps SERVICE"),
         });
         Ok(())
     }

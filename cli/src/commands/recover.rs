@@ -1,4 +1,5 @@
-//! `cluster recover`: says what it would cost that this host goes on as the only manager, and has it done when that is agreed to.
+//! `cluster recover`: makes this host the only manager of the cluster, after showing the
+//! consequences and asking for confirmation.
 
 use std::path::PathBuf;
 
@@ -11,50 +12,62 @@ use crate::archive::{Archive, Passphrase};
 use crate::render::age;
 use crate::{print, terminal};
 
-/// Bytes of a backup in one message.
+/// The size of one chunk of a backup.
 const PIECE: usize = 512 << 10;
 
-/// Flags of `recover`.
+/// Arguments of `cluster recover`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+This makes this host the only manager. Run it on one host only, and only if a majority of the \
+managers is permanently lost.
+
+Examples:
+  # Recover on a surviving manager
+  cluster recover
+
+  # Restore a backup on a new host after all managers were lost
+  cluster recover --from prod.backup")]
 pub(crate) struct Recover {
-    /// Go on from a backup, not from what this manager has
+    /// Restore from a backup file instead of using this manager's state
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
     #[command(flatten)]
     passphrase: Passphrase,
-    /// HOST[:PORT] under which other nodes reach this one; as before, or found when absent
+    /// Address at which other nodes reach this node [default: the previous address, or
+    /// auto-detected]
     #[arg(long, value_name = "HOST[:PORT]")]
     advertise_addr: Option<String>,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(short, long)]
     yes: bool,
-    /// Also when a majority of the managers answers, which could go on by itself
+    /// Recover even if a majority of the managers is still reachable
     #[arg(long)]
     force: bool,
 }
 
 impl Recover {
-    /// Asks the daemon what it would mean, then the user, then has it done.
+    /// Fetches the recovery plan from the daemon, asks the user for confirmation, and runs the
+    /// recovery.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let backup = self.backup()?;
         let plan = self.ask(client, &backup, false).await?;
         print::words(&checklist(&plan, age::now()));
         if !plan.objection.is_empty() && !self.force {
             let failure = Failure::new("E0420", plan.objection).note("Nothing was changed.");
-            return Err(failure.fix("see who leads: cluster node ls     or recover all the same: --force"));
+            return Err(failure.fix("check the managers with `cluster node ls`, or use --force to recover anyway"));
         }
         if !self.yes && !agreed(client)? {
-            return Err(Failure::new("E0420", "not agreed to").note("Nothing was changed."));
+            return Err(Failure::new("E0420", "recovery canceled").note("Nothing was changed."));
         }
         self.ask(client, &backup, true).await?;
-        print::words(&format!("ok  {} goes on: this host is its only manager, at {}", plan.cluster_name, plan.advertise_address));
-        print::words("    add managers again: cluster node promote NODE     see who is there: cluster node ls");
+        print::words(&format!("ok  recovered {}: this host is its only manager, at {}", plan.cluster_name, plan.advertise_address));
+        print::words("    Next, check the nodes with `cluster node ls` and add managers with `cluster node promote NODE`");
         Ok(())
     }
 
     fn backup(&self) -> Result<Vec<u8>, Failure> {
         let Some(file) = &self.from else { return Ok(Vec::new()) };
-        let bytes = std::fs::read(file).map_err(|error| Failure::usage(format!("{} cannot be read: {error}", file.display())))?;
+        let bytes = std::fs::read(file).map_err(|error| Failure::usage(format!("cannot read {}: {error}", file.display())))?;
         Archive::read(&bytes, || self.passphrase.read_or_ask()).map(|archive| archive.state)
     }
 
@@ -67,30 +80,30 @@ impl Recover {
     }
 }
 
-/// What it means, before anything is done.
+/// Formats the consequences of a recovery for the confirmation prompt.
 fn checklist(plan: &pb::RecoverResponse, now: Timestamp) -> String {
     let pb::RecoverResponse { cluster_name, advertise_address, log_index, nodes, services, tasks, .. } = plan;
     let many = |count: &u32, noun: &str| format!("{count} {noun}{}", if *count == 1 { "" } else { "s" });
     let (services, tasks, nodes) = (many(services, "service"), many(tasks, "task"), many(nodes, "node"));
     let written = age::words(now.since(Timestamp(plan.written_ms))).to_lowercase();
     let mut lines = vec![
-        format!("This host, at {advertise_address}, becomes the only manager of the cluster {cluster_name}."),
+        format!("This host, at {advertise_address}, will become the only manager of the cluster {cluster_name}."),
         format!("  kept      {services}, {tasks} and {nodes}, as of log index {log_index}, written {written} ago"),
-        "  lost      whatever was changed after that".to_owned(),
+        "  lost      all later changes".to_owned(),
     ];
     for manager in &plan.given_up {
-        let answers = if manager.answers { "ANSWERS" } else { "does not answer" };
-        lines.push(format!("  given up  the manager {} at {}, which {answers}", manager.hostname, manager.address));
+        let answers = if manager.answers { "IS STILL REACHABLE" } else { "is unreachable" };
+        lines.push(format!("  demoted   the manager {} at {}, which {answers}", manager.hostname, manager.address));
     }
-    lines.push("  go on     all containers; managers that are given up come back as workers".to_owned());
+    lines.push("  running   all containers keep running; demoted managers rejoin as workers".to_owned());
     lines.join("\n")
 }
 
 fn agreed(client: &Client) -> Result<bool, Failure> {
     if !terminal::is_input() {
-        return Err(Failure::usage("nobody can be asked whether to go on").fix("cluster recover --yes").note("Nothing was changed."));
+        return Err(Failure::usage("cannot prompt for confirmation because standard input is not a terminal").fix("skip the prompt: cluster recover --yes").note("Nothing was changed."));
     }
-    terminal::agrees(client, "Go on?")
+    terminal::agrees(client, "Continue?")
 }
 
 #[cfg(test)]
@@ -112,12 +125,12 @@ mod tests {
             objection: String::new(),
         };
         insta::assert_snapshot!(checklist(&plan, Timestamp(121_000)), @r"
-        This host, at 10.0.0.1:4740, becomes the only manager of the cluster lab.
+        This host, at 10.0.0.1:4740, will become the only manager of the cluster lab.
           kept      3 services, 12 tasks and 5 nodes, as of log index 1234, written 2 minutes ago
-          lost      whatever was changed after that
-          given up  the manager m2 at 10.0.0.2:4740, which does not answer
-          given up  the manager m3 at 10.0.0.2:4740, which ANSWERS
-          go on     all containers; managers that are given up come back as workers
+          lost      all later changes
+          demoted   the manager m2 at 10.0.0.2:4740, which is unreachable
+          demoted   the manager m3 at 10.0.0.2:4740, which IS STILL REACHABLE
+          running   all containers keep running; demoted managers rejoin as workers
         ");
     }
 }

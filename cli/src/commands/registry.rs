@@ -1,4 +1,5 @@
-//! `cluster registry`: what docker and others need to use the registry that every node is.
+//! `cluster registry`: sets up Docker and other clients to use the built-in registry, which every
+//! node serves.
 
 mod ls;
 mod token;
@@ -7,20 +8,20 @@ mod trust;
 use clap::Subcommand;
 use cluster_client::{Client, Failure};
 
-/// The verbs of the registry.
+/// Subcommands of `cluster registry`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Registry {
-    /// List the registries outside that the cluster is logged in to
+    /// List the external registries that the cluster is logged in to
     #[command(visible_alias = "list")]
     Ls(ls::Ls),
-    /// Make a password for docker login, and print it once
+    /// Create a password for `docker login` to the built-in registry; it is shown only once
     Token(token::Token),
-    /// Let docker, podman and containerd of this host believe the nodes' certificates
+    /// Configure Docker, Podman and containerd on this host to trust the built-in registry
     Trust(trust::Trust),
 }
 
 impl Registry {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match self {
             Self::Ls(ls) => ls.run(client).await,

@@ -1,4 +1,4 @@
-//! `cluster rollout`: the update of a service that is under way.
+//! `cluster rollout`: monitors and controls the rolling update of a service.
 
 use clap::{Args, Subcommand};
 use cluster_api::pb;
@@ -11,44 +11,48 @@ use crate::render::pretty;
 use crate::watch::progress::Goal;
 use crate::watch::{WaitFlags, wait};
 
-/// The verbs of updates.
+/// Subcommands of `cluster rollout`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Rollout {
-    /// Show how the last update of a service goes
+    /// Show the status of a service's latest update
     Status(Status),
-    /// Stop an update where it is
+    /// Pause a rolling update
     Pause(Pause),
-    /// Go on with an update that is paused; its failures so far are forgiven
+    /// Resume a paused update and reset its failure count
     Resume(Steer),
-    /// Go on with an update whose canaries are good
+    /// Promote a canary update to the remaining replicas
     Promote(Steer),
 }
 
-/// Flags of `rollout status`.
+/// Arguments of `cluster rollout status`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Wait for an update that was started with --detach
+  cluster rollout status --watch web")]
 pub(crate) struct Status {
-    /// Service: name or id
+    /// Service name or ID
     #[arg(value_name = "SERVICE")]
     service: String,
-    /// Wait for its end, as the command that began it does
+    /// Wait for the update to finish
     #[arg(short, long)]
     watch: bool,
     #[command(flatten)]
     wait: WaitFlags,
 }
 
-/// Flags of `rollout pause`.
+/// Arguments of `cluster rollout pause`.
 #[derive(Debug, Args)]
 pub(crate) struct Pause {
-    /// Services: names or ids
+    /// Service names or IDs
     #[arg(required = true, value_name = "SERVICE")]
     services: Vec<String>,
 }
 
-/// Flags of `rollout resume` and `promote`.
+/// Arguments of `cluster rollout resume` and `cluster rollout promote`.
 #[derive(Debug, Args)]
 pub(crate) struct Steer {
-    /// Service: name or id
+    /// Service name or ID
     #[arg(value_name = "SERVICE")]
     service: String,
     #[command(flatten)]
@@ -56,7 +60,7 @@ pub(crate) struct Steer {
 }
 
 impl Rollout {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match self {
             Self::Status(status) => status.run(client).await,
@@ -81,7 +85,7 @@ impl Pause {
         let mut each = Each::default();
         for reference in &self.services {
             if let Some(view) = each.note(steer(client, reference, pb::Steer::PauseRollout).await) {
-                print::words(&format!("ok  the update of {0} is paused     go on: cluster rollout resume {0}", view.name()));
+                print::words(&format!("ok  paused the update of {0}. To resume it: cluster rollout resume {0}", view.name()));
             }
         }
         each.end()
@@ -103,7 +107,7 @@ async fn steer(client: &Client, reference: &str, how: pb::Steer) -> Result<Servi
     }
 }
 
-/// Waits for the end of the update that a service has.
+/// Waits for the service's current update to finish.
 async fn follow(client: &Client, view: ServiceView, flags: &WaitFlags) -> Result<(), Failure> {
     let ended = client.ended(&view).await?;
     let update = view.service.update.as_ref();

@@ -1,4 +1,4 @@
-//! `cluster route`: which requests of the world lead where, and what holds for all of them.
+//! `cluster route`: lists HTTP routes and configures the settings that they share.
 
 mod ls;
 mod settings;
@@ -6,22 +6,24 @@ mod settings;
 use clap::Subcommand;
 use cluster_client::{Client, Failure};
 
-/// The verbs of routes. They belong to services: `service create --route` makes one.
+/// Subcommands of `cluster route`. Routes belong to services and are created with
+/// `service create --route`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Route {
-    /// List the routes of all services, with their certificates and requests
+    /// List the routes of all services, with their certificates and traffic
     #[command(visible_alias = "list")]
     Ls(ls::Ls),
-    /// Give options a name that routes use, as use=NAME or as a middleware in labels
+    /// Define a named set of options that routes apply with use=NAME, or as a middleware in Traefik
+    /// labels
     Define(settings::Define),
-    /// Forget such a name
+    /// Remove a named set of route options
     Forget(settings::Forget),
-    /// Show or change what holds for all routes
+    /// Show or change the settings for all routes
     Settings(settings::Settings),
 }
 
 impl Route {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match self {
             Self::Ls(ls) => ls.run(client).await,

@@ -1,4 +1,4 @@
-//! `cluster service`: what runs, and how many of it.
+//! `cluster service`: manages services.
 
 mod create;
 mod history;
@@ -18,37 +18,37 @@ mod update;
 use clap::Subcommand;
 use cluster_client::{Client, Failure};
 
-/// The verbs of services.
+/// Subcommands of `cluster service`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Service {
     /// Create a service
     Create(Box<create::Create>),
-    /// List the services
+    /// List services
     #[command(visible_alias = "list")]
     Ls(ls::Ls),
     /// List the tasks of services
     Ps(ps::Ps),
-    /// Print everything about services, or tasks such as web.3
+    /// Show detailed information about services or tasks
     Inspect(inspect::Inspect),
-    /// Print what the containers of a service, or of a task such as web.3, wrote
+    /// Show the logs of a service or task
     Logs(logs::Logs),
-    /// Change a service
+    /// Update a service
     Update(Box<update::Update>),
-    /// Go back to an earlier spec of a service
+    /// Roll a service back to an earlier revision
     Rollback(rollback::Rollback),
-    /// List the specs that a service has had
+    /// List the revisions of a service
     History(history::History),
-    /// Replace the tasks of services by new ones; run jobs again
+    /// Restart services by replacing their tasks, or run jobs again
     Restart(restart::Restart),
-    /// Change how many tasks services have
+    /// Set the number of replicas of services
     Scale(scale::Scale),
-    /// Remove services with all their tasks
+    /// Remove services and their tasks
     #[command(visible_alias = "remove")]
     Rm(rm::Rm),
 }
 
 impl Service {
-    /// What can be said without a daemon: fails when a flag was given that is not honoured yet.
+    /// Returns an error if an unsupported flag was given. Does not contact the daemon.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         match self {
             Self::Create(create) => create.check(),
@@ -57,7 +57,7 @@ impl Service {
         }
     }
 
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match self {
             Self::Create(create) => create.run(client).await,

@@ -1,4 +1,5 @@
-//! Stacks: applications that compose files describe. The words of `docker stack`, and what `deploy`, `plan` and `down` share with them.
+//! `cluster stack`: manages applications that are defined by Compose files. Provides the
+//! `docker stack` subcommands and the code that they share with `deploy`, `plan` and `down`.
 
 mod build;
 pub(crate) mod deploy;
@@ -22,13 +23,13 @@ use self::files::Files;
 use crate::render::output::ListFlags;
 use crate::render::row::StackRow;
 
-/// The verbs of stacks.
+/// Subcommands of `cluster stack`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Stack {
-    /// Deploy a stack from compose files
+    /// Deploy or update a stack from Compose files
     #[command(visible_alias = "up")]
     Deploy(Deploy),
-    /// List the stacks
+    /// List stacks
     #[command(visible_alias = "list")]
     Ls(Ls),
     /// List the services of a stack
@@ -36,14 +37,18 @@ pub(crate) enum Stack {
     /// Remove stacks
     #[command(visible_aliases = ["remove", "down"])]
     Rm(Rm),
-    /// Print the files as they are understood
+    /// Print the resolved Compose file
     Config(Config),
 }
 
-/// Flags of `stack deploy`.
+/// Arguments of `cluster stack deploy`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Deploy a Compose file as the stack `shop`
+  cluster stack deploy -c compose.yaml shop")]
 pub(crate) struct Deploy {
-    /// Compose file, - for standard input
+    /// Path to a Compose file, or - for standard input
     #[arg(short = 'c', long, value_name = "FILE", required = true)]
     compose_file: Vec<String>,
     #[command(flatten)]
@@ -53,14 +58,14 @@ pub(crate) struct Deploy {
     name: String,
 }
 
-/// Flags of `stack ls`.
+/// Arguments of `cluster stack ls`.
 #[derive(Debug, Args)]
 pub(crate) struct Ls {
     #[command(flatten)]
     list: ListFlags,
 }
 
-/// Flags of `stack services`.
+/// Arguments of `cluster stack services`.
 #[derive(Debug, Args)]
 pub(crate) struct Services {
     /// Name of the stack
@@ -70,24 +75,24 @@ pub(crate) struct Services {
     list: ListFlags,
 }
 
-/// Flags of `stack rm`.
+/// Arguments of `cluster stack rm`.
 #[derive(Debug, Args)]
 pub(crate) struct Rm {
-    /// Names of stacks
+    /// Names of the stacks
     #[arg(required = true, value_name = "STACK")]
     names: Vec<String>,
 }
 
-/// Flags of `stack config`.
+/// Arguments of `cluster stack config`.
 #[derive(Debug, Args)]
 pub(crate) struct Config {
-    /// Compose file, - for standard input
+    /// Path to a Compose file, or - for standard input
     #[arg(short = 'c', long, value_name = "FILE", required = true)]
     compose_file: Vec<String>,
 }
 
 impl Stack {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match self {
             Self::Deploy(Deploy { compose_file, how, name }) => {

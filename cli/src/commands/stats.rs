@@ -1,4 +1,5 @@
-//! `cluster stats`: what containers use, as `docker stats` has it, on all hosts.
+//! `cluster stats`: shows the resource usage of containers on all nodes, in the format of
+//! `docker stats`.
 
 use std::io::IsTerminal as _;
 use std::time::Duration;
@@ -12,28 +13,28 @@ use crate::render::output::ListFlags;
 use crate::render::row::StatsRow;
 use crate::render::template::{Shape, shape};
 
-/// Between two pictures, as docker's.
+/// The refresh interval, which is the same as Docker's.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// Flags of `stats`.
+/// Arguments of `cluster stats`.
 #[derive(Debug, Args)]
 pub(crate) struct Stats {
-    /// Services or tasks: names or ids [default: all]
+    /// Services or tasks, by name or ID [default: all]
     #[arg(value_name = "SERVICE|TASK")]
     references: Vec<String>,
-    /// Show it once, as where the output is no terminal
+    /// Print one sample and exit; this is the default if the output is not a terminal
     #[arg(long)]
     no_stream: bool,
-    /// How to print: table, json, or fields such as '{{.Name}}'
+    /// Output format: table, json, or a template such as '{{.Name}}'
     #[arg(long, value_parser = shape, default_value = "table", hide_default_value = true, env = "CLUSTER_FORMAT")]
     format: Shape,
-    /// Whole ids and texts
+    /// Do not truncate the output
     #[arg(long)]
     no_trunc: bool,
 }
 
 impl Stats {
-    /// Prints the list, on a terminal again and again.
+    /// Prints the usage, and keeps refreshing it on a terminal.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let request = pb::UsageRequest { references: self.references.clone(), ..pb::UsageRequest::default() };
         let mut look = match Look::begin(client, request).await {
@@ -50,7 +51,7 @@ impl Stats {
         Ok(())
     }
 
-    /// The error of a name that does not exist, with the nearest ones.
+    /// Adds similar names to the error for an unknown name.
     async fn suggested(&self, client: &Client, failure: Failure) -> Failure {
         let missing = self.references.iter().find(|reference| failure.what.contains(&format!("`{reference}`")));
         match missing {
@@ -60,7 +61,7 @@ impl Stats {
     }
 }
 
-/// By name: `web.2` before `web.10`.
+/// Returns the rows in natural name order, so that `web.2` precedes `web.10`.
 fn rows(picture: &Picture) -> Vec<StatsRow> {
     let mut tasks = picture.tasks.clone();
     tasks.sort_by_cached_key(|TaskLoad { usage, .. }| (usage.service_name.clone(), usage.task_name.len(), usage.task_name.clone()));

@@ -1,4 +1,4 @@
-//! `cluster status`: this host's daemon, and the cluster as far as it is known here.
+//! `cluster status`: shows the state of the local daemon and of its cluster.
 
 use clap::Args;
 use cluster_api::pb;
@@ -13,22 +13,30 @@ use crate::render::age;
 use crate::render::output::Format;
 use crate::render::quorum;
 
-/// Flags of `status`.
+/// Arguments of `cluster status`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Show the status of this node and its cluster
+  cluster status
+
+  # Show the status of a remote node as JSON
+  cluster -H ssh://root@10.0.0.2 status --format json")]
 pub(crate) struct Status {
-    /// How to print
+    /// Output format
     #[arg(long, value_enum, default_value_t, hide_default_value = true, env = "CLUSTER_FORMAT")]
     format: Format,
 }
 
 impl Status {
-    /// Prints both; at a manager's port, where no daemon answers for its host, the cluster alone.
+    /// Prints the status of the host and the cluster. When connected to a manager port, there is no
+    /// local daemon, so only the cluster is shown.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let Ok(mut local) = client.local() else { return self.cluster_alone(&client.showing()).await };
         let client = &client.beside();
         let host = answer(local.status(pb::StatusRequest {})).await?;
         let member = !host.node_id.is_empty();
-        // A worker's daemon cannot answer for the cluster; a manager without a leader can neither.
+        // This request fails on a worker, and on a manager that has no leader.
         let cluster = if member { Some(client.read(client.control().get_cluster(pb::GetClusterRequest {})).await) } else { None };
         let known = cluster.as_ref().and_then(|cluster| cluster.as_ref().ok());
         let nodes = if known.is_some() { client.all::<NodeView>().await.unwrap_or_default() } else { Vec::new() };
@@ -41,7 +49,7 @@ impl Status {
         self.print(json!({ "Cluster": whole(&cluster) }), &columns(&of_cluster(&cluster)), &nodes)
     }
 
-    /// Prints one of the two forms, together with the nodes whose network fails.
+    /// Prints the status as text or JSON, including the nodes with network failures.
     fn print(&self, mut object: serde_json::Value, text: &str, nodes: &[NodeView]) -> Result<(), Failure> {
         let failing: Vec<&str> = nodes.iter().filter(|view| view.node.network_fault().is_some()).map(NodeView::name).collect();
         if !failing.is_empty() {
@@ -55,18 +63,18 @@ impl Status {
     }
 }
 
-/// The lines for people.
+/// Formats the status as human-readable text.
 pub(crate) fn text(host: &pb::StatusResponse, cluster: Option<&Result<pb::GetClusterResponse, Failure>>, now: Timestamp) -> String {
     let mut lines = vec![("daemon", format!("{}, runtime {}", host.version, host.runtime)), ("host", host.hostname.clone())];
     if host.node_id.is_empty() {
-        lines.push(("cluster", "none: make one with `cluster init` or join one with `cluster join`".to_owned()));
+        lines.push(("cluster", "none; create one with `cluster init` or join one with `cluster join`".to_owned()));
         return columns(&lines);
     }
     lines.push(("node", format!("{}, {} at {}", host.node_id, role(host.role), host.advertise_address)));
     lines.push(("containers", host.containers.to_string()));
     let session = match (host.session_open, host.trouble.as_str()) {
         (true, _) => "open".to_owned(),
-        (false, "") => "not open: this host hears nothing new".to_owned(),
+        (false, "") => "not open: this node receives no updates from the managers".to_owned(),
         (false, trouble) => format!("not open: {trouble}"),
     };
     lines.push(("session", session));
@@ -75,12 +83,12 @@ pub(crate) fn text(host: &pb::StatusResponse, cluster: Option<&Result<pb::GetClu
     }
     let leader = match (host.is_leader, host.leader_address.as_str()) {
         (true, _) => "this host".to_owned(),
-        (false, "") => "none known".to_owned(),
+        (false, "") => "unknown".to_owned(),
         (false, address) => address.to_owned(),
     };
     lines.push((if role(host.role) == "manager" { "leader" } else { "manager" }, leader));
     let expires = Timestamp(host.certificate_expires_ms);
-    lines.push(("certificate", format!("ends in {}, on {}", age::words(expires.since(now)).to_lowercase(), rfc3339(expires))));
+    lines.push(("certificate", format!("expires in {}, on {}", age::words(expires.since(now)).to_lowercase(), rfc3339(expires))));
     match cluster {
         Some(Ok(cluster)) => lines.extend(of_cluster(cluster)),
         Some(Err(failure)) => lines.push(("cluster", format!("{}: {}", host.cluster_id, failure.what))),
@@ -95,7 +103,7 @@ fn of_cluster(cluster: &pb::GetClusterResponse) -> Vec<(&'static str, String)> {
     let many = |count: &u32, noun: &str| format!("{count} {noun}{}", if *count == 1 { "" } else { "s" });
     let (nodes, managers) = (many(nodes, "node"), many(managers, "manager"));
     let (services, tasks) = (many(services, "service"), many(tasks, "task"));
-    lines.push(("has", format!("{nodes} ({managers}), {services}, {tasks}, log index {log_index}")));
+    lines.push(("resources", format!("{nodes} ({managers}), {services}, {tasks}, log index {log_index}")));
     if let Some(warning) = quorum::warning(cluster.managers as usize, cluster.managers_present as usize) {
         lines.push(("warning", warning));
     }
@@ -103,14 +111,14 @@ fn of_cluster(cluster: &pb::GetClusterResponse) -> Vec<(&'static str, String)> {
     lines
 }
 
-/// How the managers keep what is on their disks. It has the key of the certificate authority.
+/// Describes the encryption at rest of the managers' state, which includes the CA private key.
 fn encryption(encryption: pb::Encryption) -> &'static str {
     match encryption {
         pb::Encryption::None => {
-            "none yet: who can read a manager's disk can make himself a manager. To begin: cluster update --autolock[=false]"
+            "off: anyone who can read a manager's disk can join as a manager. To enable it: cluster update --autolock[=false]"
         }
-        pb::Encryption::KeyOnDisk => "key on disk: whoever has a manager's whole disk can read it. To lock it: cluster update --autolock",
-        pb::Encryption::Autolock => "locked by a key (autolock): a manager that starts again waits for `cluster unlock`",
+        pb::Encryption::KeyOnDisk => "key on disk: anyone with a manager's entire disk can decrypt it. To require an unlock key: cluster update --autolock",
+        pb::Encryption::Autolock => "autolock: a restarted manager stays locked until you run `cluster unlock`",
     }
 }
 

@@ -1,19 +1,19 @@
-//! `cluster system`: what cluster has on the disks of its hosts.
+//! `cluster system`: reports the disk usage of the nodes.
 
 mod df;
 
 use clap::Subcommand;
 use cluster_client::{Client, Failure};
 
-/// The verbs of the system.
+/// Subcommands of `cluster system`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum System {
-    /// Show what images, containers, volumes and builds take of the disk
+    /// Show the disk space used by images, containers, volumes and the build cache
     Df(df::Df),
 }
 
 impl System {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match self {
             Self::Df(df) => df.run(client).await,

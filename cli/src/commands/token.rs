@@ -1,4 +1,5 @@
-//! `cluster token`: lets people and programs command the cluster from hosts that are no part of it.
+//! `cluster token`: manages access tokens, with which users and automation control the cluster from
+//! other hosts.
 
 mod create;
 mod ls;
@@ -7,21 +8,21 @@ mod rm;
 use clap::Subcommand;
 use cluster_client::{Client, Failure};
 
-/// The verbs of access tokens.
+/// Subcommands of `cluster token`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Token {
-    /// Make an access token, and print it once
+    /// Create an access token; it is shown only once
     Create(create::Create),
-    /// List the access tokens
+    /// List access tokens
     #[command(visible_alias = "list")]
     Ls(ls::Ls),
-    /// End access tokens, and what is under way with them
+    /// Revoke access tokens and cancel their active requests
     #[command(visible_alias = "remove")]
     Rm(rm::Rm),
 }
 
 impl Token {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match self {
             Self::Create(create) => create.run(client).await,

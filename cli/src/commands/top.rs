@@ -1,4 +1,5 @@
-//! `cluster top`: what nodes, services or tasks use now, or which requests routes have, those that use most first, with their limits and reservations.
+//! `cluster top`: shows the current resource usage of nodes, services or tasks with their limits
+//! and reservations, or the traffic of routes. The busiest come first.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,20 +12,27 @@ use crate::live;
 use crate::render::output::ListFlags;
 use crate::render::row::{LoadRow, Row};
 
-/// Between two pictures.
+/// The refresh interval for `--watch`.
 const PERIOD: Duration = Duration::from_secs(2);
 
-/// Flags of `top`.
+/// Arguments of `cluster top`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Show the usage of each node
+  cluster top
+
+  # Watch the services that use the most memory
+  cluster top services --sort memory --watch")]
 pub(crate) struct Top {
-    /// What to show
-    #[arg(value_enum, default_value_t)]
+    /// Type of resource to show
+    #[arg(value_enum, default_value_t, value_name = "RESOURCE")]
     what: What,
-    /// Go on showing it, every two seconds
+    /// Refresh every two seconds
     #[arg(short, long)]
     watch: bool,
-    /// What stands first: who uses most of this, or the first name
-    #[arg(long, value_enum, default_value_t)]
+    /// Sort by this column, highest usage first
+    #[arg(long, value_enum, default_value_t, value_name = "COLUMN")]
     sort: Sort,
     #[command(flatten)]
     list: ListFlags,
@@ -49,11 +57,11 @@ enum Sort {
     Name,
 }
 
-/// The filters that it knows.
+/// The supported `--filter` keys.
 const FILTERS: &[&str] = &["id", "name", "node"];
 
 impl Top {
-    /// Prints the list, once or again and again.
+    /// Prints the table once, or repeatedly with `--watch`.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let filters = self.list.filters(FILTERS)?;
         let request =
@@ -92,7 +100,7 @@ fn rows(what: What, picture: &Picture) -> Vec<LoadRow> {
     }
 }
 
-/// The busiest first. Of the revisions that have no requests now only the newest is shown.
+/// Returns the route rows, busiest first. Idle revisions are omitted, except for the newest.
 fn routes(picture: &Picture, names: Option<&Vec<&str>>, sort: Sort) -> Vec<(RouteKey, RouteLoad)> {
     let is_named =
         |(service, route, _): &RouteKey| names.is_none_or(|names| names.iter().any(|it| service.starts_with(it) || route.contains(it)));
@@ -131,7 +139,7 @@ fn task(task: &TaskLoad) -> LoadRow {
     }
 }
 
-/// What the tasks of each service use together.
+/// Sums the usage of the tasks of each service.
 fn services(tasks: &[TaskLoad]) -> Vec<LoadRow> {
     let mut services: BTreeMap<&str, LoadRow> = BTreeMap::new();
     for one in tasks {
@@ -151,7 +159,7 @@ fn services(tasks: &[TaskLoad]) -> Vec<LoadRow> {
     services.into_values().collect()
 }
 
-/// Those that use most first; of equal ones the first name.
+/// Sorts by descending usage, then by name.
 fn arrange(rows: &mut [LoadRow], sort: Sort) {
     let moved = |one: Option<f64>, other: Option<f64>| one.unwrap_or_default() + other.unwrap_or_default();
     let used = |row: &LoadRow| match sort {
@@ -164,7 +172,7 @@ fn arrange(rows: &mut [LoadRow], sort: Sort) {
     rows.sort_by(|one, other| used(other).total_cmp(&used(one)).then_with(|| by_name(one).cmp(&by_name(other))));
 }
 
-/// `web.2` before `web.10`.
+/// Returns a key for natural name order, so that `web.2` precedes `web.10`.
 fn by_name(row: &LoadRow) -> (&str, usize, &str) {
     let service = row.name.split('.').next().unwrap_or_default();
     (service, row.name.len(), &row.name)

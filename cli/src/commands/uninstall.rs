@@ -1,4 +1,4 @@
-//! `cluster uninstall`: hosts are as they were before, but for their volumes.
+//! `cluster uninstall`: removes cluster and its data from hosts, except for volumes.
 
 use clap::Args;
 use cluster_client::{Destination, Failure};
@@ -7,13 +7,20 @@ use crate::commands::each::Each;
 use crate::print;
 use crate::setup::{Access, Ask, Machines, there};
 
-/// Flags of `uninstall`.
+/// Arguments of `cluster uninstall`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Uninstall from two remote hosts
+  cluster uninstall root@10.0.0.4 root@10.0.0.5
+
+  # Uninstall from this host
+  cluster uninstall here")]
 pub(crate) struct Uninstall {
-    /// USER@HOST[:PORT] of each, or `here` for this host
+    /// Hosts to uninstall from, each as USER@HOST[:PORT], or `here` for this host
     #[arg(required = true, value_name = "USER@HOST")]
     machines: Vec<Destination>,
-    /// Also when the cluster cannot be told, or loses its quorum by it
+    /// Uninstall even if the managers are unreachable or the cluster would lose its quorum
     #[arg(short, long)]
     force: bool,
     #[command(flatten)]
@@ -21,7 +28,8 @@ pub(crate) struct Uninstall {
 }
 
 impl Uninstall {
-    /// One after the other: of managers that go together, the last ones must know that the first have gone.
+    /// Uninstalls one host at a time, so that each remaining manager sees that the previous ones
+    /// have left.
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let (here, there): (Vec<_>, Vec<_>) = self.machines.into_iter().partition(|machine| machine.host == "here");
         let mut each = Each::default();

@@ -1,4 +1,4 @@
-//! `cluster unlock`: lets the manager of this host go on.
+//! `cluster unlock`: unlocks the manager on this host after a restart with autolock.
 
 use std::io::BufRead as _;
 
@@ -8,32 +8,39 @@ use cluster_client::{Client, Failure, answer};
 
 use crate::{print, terminal};
 
-/// Flags of `unlock`.
+/// Arguments of `cluster unlock`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Prompt for the unlock key
+  cluster unlock
+
+  # Read the key from a file
+  cluster unlock < unlock.key")]
 pub(crate) struct Unlock {}
 
 impl Unlock {
-    /// Reads the key where nobody else sees it, and waits until the manager is there.
+    /// Reads the key without echoing it, unlocks the manager and waits until it has started.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let key = if terminal::is_input() { terminal::secret("Unlock key: ")? } else { piped()? };
         answer(client.lock()?.unlock(pb::UnlockRequest { key })).await?;
         started(client).await?;
-        print::words("ok  this manager is unlocked and goes on");
+        print::words("ok  this manager is unlocked");
         Ok(())
     }
 }
 
-/// Waits until a daemon that was freed has started as a whole.
+/// Waits until a daemon that is no longer locked has finished starting.
 pub(super) async fn started(client: &Client) -> Result<(), Failure> {
     client.again(true, async || answer(client.local()?.status(pb::StatusRequest {})).await).await.map(drop)
 }
 
-/// The first line of standard input.
+/// Reads the key from the first line of standard input.
 fn piped() -> Result<String, Failure> {
     let mut line = String::new();
     std::io::stdin().lock().read_line(&mut line)?;
     if line.trim().is_empty() {
-        return Err(Failure::usage("standard input has no key").fix("cluster unlock <FILE     or on a terminal: cluster unlock"));
+        return Err(Failure::usage("no unlock key on standard input").fix("run `cluster unlock <FILE`, or run `cluster unlock` on a terminal to be prompted"));
     }
     Ok(line.trim().to_owned())
 }

@@ -1,4 +1,4 @@
-//! `cluster unlock-key`: what managers that start again are unlocked with.
+//! `cluster unlock-key`: prints or rotates the key that unlocks restarted managers.
 
 use clap::Args;
 use cluster_api::pb;
@@ -6,20 +6,20 @@ use cluster_client::{Client, Failure, answer, request_id};
 
 use crate::print;
 
-/// Flags of `unlock-key`.
+/// Arguments of `cluster unlock-key`.
 #[derive(Debug, Args)]
 pub(crate) struct UnlockKey {
-    /// Make a new key; a manager that is away meanwhile still opens with the old one
+    /// Generate a new key; managers that are offline during the rotation still need the old key
     #[arg(long)]
     rotate: bool,
-    /// Only the key
+    /// Print only the key
     #[arg(short, long)]
     quiet: bool,
 }
 
-/// What to do with the key that follows.
+/// Returns the advice that is printed with an unlock key.
 pub(super) fn advice() -> &'static str {
-    "Keep this key where no manager's disk is. To unlock a manager, type on its host: cluster unlock"
+    "Store this key safely, and not on a manager's disk. To unlock a manager, run this on its host: cluster unlock"
 }
 
 impl UnlockKey {
@@ -28,7 +28,8 @@ impl UnlockKey {
         let request = pb::GetUnlockKeyRequest { rotate: self.rotate, request_id: request_id() };
         let found = answer(client.control().get_unlock_key(request)).await?;
         if self.rotate && !self.quiet {
-            print::words("The key was replaced. Keep the old one until every manager has been up: one that is away still opens with that.");
+            print::words("The unlock key was rotated. Keep the old key until every manager has \
+             been online, because offline managers still need it.");
         }
         if !self.quiet {
             print::words(advice());

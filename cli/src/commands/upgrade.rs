@@ -1,4 +1,5 @@
-//! `cluster upgrade`: a new build for every host, one after the other, while all containers go on.
+//! `cluster upgrade`: installs a new version on one node at a time while all containers keep
+//! running.
 
 use std::path::PathBuf;
 
@@ -10,19 +11,31 @@ use crate::print;
 use crate::render::paint::Paint;
 use crate::upgrade::{Build, Builds, Host};
 
-/// Flags of `upgrade`.
+/// Arguments of `cluster upgrade`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Upgrade all nodes to a new binary
+  cluster upgrade ./cluster
+
+  # Try the new version on one node first
+  cluster upgrade --node worker1 ./cluster
+
+  # Upgrade a cluster with two architectures
+  cluster upgrade cluster-amd64.deb cluster-arm64.deb")]
 pub(crate) struct Upgrade {
-    /// The program `cluster` itself, or a .deb or .tar.gz that deploy/package made; one for each architecture of the hosts
+    /// New `cluster` binary, or a .deb or .tar.gz built by deploy/package; one file per node
+    /// architecture
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
-    /// Only this node: host name or id
+    /// Upgrade only this node, by hostname or ID; can be repeated
     #[arg(long = "node", value_name = "NODE")]
     nodes: Vec<String>,
 }
 
 impl Upgrade {
-    /// Workers first, then managers, the leader at the end. The first host that is not well after it ends it.
+    /// Upgrades the workers, then the managers, and the leader last. Stops at the first node that
+    /// does not become healthy.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let builds = Builds::read(&self.files)?;
         let nodes = self.nodes(client).await?;
@@ -32,15 +45,15 @@ impl Upgrade {
             let name = node.node.description.hostname.clone();
             if let Err(failure) = Host::new(client, node).upgrade(build).await {
                 let left = count - done - 1;
-                let note = format!("{done} of {count} hosts run the new build; {left} were not touched.");
+                let note = format!("{done} of {count} nodes were upgraded; {left} were not attempted.");
                 return Err(Failure { what: format!("{name}: {}", failure.what), ..failure }.note(note));
             }
         }
-        print::raw_words(&format!("{}  {count} hosts run build {}", Paint::stderr().good("ok"), builds.digests()));
+        print::raw_words(&format!("{}  {count} nodes are running the binary {}", Paint::stderr().good("ok"), builds.digests()));
         Ok(())
     }
 
-    /// Those that are meant, in their order.
+    /// Returns the selected nodes in upgrade order.
     async fn nodes(&self, client: &Client) -> Result<Vec<NodeView>, Failure> {
         let mut nodes = Vec::new();
         for reference in &self.nodes {
@@ -54,24 +67,26 @@ impl Upgrade {
     }
 }
 
-/// A leader hands over once, at the end; workers show first whether a build is any good.
+/// Returns the sort key for the upgrade. Workers go first, so that a bad version fails there. The
+/// leader goes last, so that leadership changes only once.
 fn order(view: &NodeView) -> (bool, bool, String) {
     (view.leader, view.node.is_manager(), view.node.description.hostname.clone())
 }
 
-/// The binary for each node. It fails before anything is changed if a node is not ready or has no binary.
+/// Selects the binary for each node. Fails before anything is changed if a node is not ready or no
+/// binary matches its architecture.
 fn choose<'b>(nodes: &[NodeView], builds: &'b Builds) -> Result<Vec<&'b Build>, Failure> {
     let name = |view: &NodeView| view.node.description.hostname.clone();
     let missing: Vec<String> = nodes.iter().filter(|view| view.node.status.state != NodeState::Ready).map(name).collect();
     if !missing.is_empty() {
-        let failure = Failure::new("E0213", format!("not ready: {}", missing.join(", ")));
-        return Err(failure.fix("bring them back, or upgrade the others alone: --node NODE for each").note("Nothing was changed."));
+        let failure = Failure::new("E0213", format!("cannot upgrade nodes that are not ready: {}", missing.join(", ")));
+        return Err(failure.fix("bring them back online, or select the other nodes with --node NODE").note("Nothing was changed."));
     }
     let build = |view: &NodeView| {
         let architecture = &view.node.description.platform.arch;
         builds.find(architecture).ok_or_else(|| {
-            let what = format!("this build is for {}, and {} is {architecture}", builds.architectures(), name(view));
-            Failure::new("E0210", what).fix("name one file for each architecture: cluster upgrade FILE FILE").note("Nothing was changed.")
+            let what = format!("the given files are for {}, but node {} is {architecture}", builds.architectures(), name(view));
+            Failure::new("E0210", what).fix("specify one file per architecture: cluster upgrade FILE FILE").note("Nothing was changed.")
         })
     };
     nodes.iter().map(build).collect()

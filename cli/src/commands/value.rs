@@ -1,4 +1,5 @@
-//! What `cluster secret` and `cluster config` have in common: both keep contents under names, in versions that services get as files.
+//! The subcommands that `cluster secret` and `cluster config` share. Secrets and configs are both
+//! named, versioned files that services mount.
 
 pub(crate) mod create;
 pub(crate) mod inspect;
@@ -11,7 +12,8 @@ use std::path::Path;
 
 use cluster_client::Failure;
 
-/// A content from a file, or from standard input for `-`. Never from the command line: others see that.
+/// Reads a file, or standard input for `-`. Content is never accepted on the command line, where
+/// other users could see it.
 pub(crate) fn content(file: &Path) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
     let read = if file == Path::new("-") {
@@ -19,6 +21,6 @@ pub(crate) fn content(file: &Path) -> Result<Vec<u8>, Failure> {
     } else {
         std::fs::File::open(file).and_then(|mut file| file.read_to_end(&mut bytes))
     };
-    read.map_err(|error| Failure::usage(format!("{} cannot be read: {error}", file.display())))?;
+    read.map_err(|error| Failure::usage(format!("cannot read {}: {error}", file.display())))?;
     Ok(bytes)
 }

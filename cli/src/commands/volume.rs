@@ -1,4 +1,4 @@
-//! `cluster volume`: what containers keep on nodes.
+//! `cluster volume`: manages the volumes that hold container data on nodes.
 
 mod create;
 mod export;
@@ -12,31 +12,31 @@ mod rm;
 use clap::Subcommand;
 use cluster_client::{Client, Failure};
 
-/// The verbs of volumes.
+/// Subcommands of `cluster volume`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Volume {
-    /// Make a volume before a service does, to give it options, labels or a node
+    /// Create a volume in advance, to set its options, labels or node
     Create(create::Create),
-    /// List the volumes of all nodes, with their sizes and who uses them
+    /// List the volumes on all nodes, with their sizes and the tasks that use them
     #[command(visible_alias = "list")]
     Ls(ls::Ls),
-    /// Print everything about volumes
+    /// Show detailed information about volumes
     Inspect(inspect::Inspect),
-    /// Write the data of a volume as a tar, from whichever node has it
+    /// Export the data of a volume on any node as a tar archive
     Export(export::Export),
-    /// Make a tar the data of a volume
+    /// Import a tar archive into a volume
     Import(import::Import),
-    /// Move volumes to another node, with the tasks that use them
+    /// Move volumes, and the tasks that use them, to another node
     Move(relocate::Move),
-    /// Remove volumes that nothing uses, with their data
+    /// Remove volumes that are not in use, and delete their data
     #[command(visible_alias = "remove")]
     Rm(rm::Rm),
-    /// Remove all volumes that no service wants, with their data
+    /// Remove all volumes that no service refers to, and delete their data
     Prune(prune::Prune),
 }
 
 impl Volume {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match self {
             Self::Create(create) => create.run(client).await,
@@ -51,7 +51,7 @@ impl Volume {
     }
 }
 
-/// What a volume is named by when its node is named too.
+/// Returns `NAME@NODE` if a node is given, and otherwise `NAME`.
 fn on(volume: &str, node: Option<&str>) -> String {
     node.map_or_else(|| volume.to_owned(), |node| format!("{volume}@{node}"))
 }

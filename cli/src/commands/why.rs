@@ -1,4 +1,5 @@
-//! `cluster why`: every node and its verdict on a task, or on one more task of a service, and what would make it fit.
+//! `cluster why`: explains for each node whether it can run a task, or one more task of a service,
+//! and suggests how to make the task schedulable.
 
 use clap::Args;
 use cluster_api::pb;
@@ -8,19 +9,29 @@ use crate::print;
 use crate::render::output::Format;
 use crate::render::why;
 
-/// Flags of `why`.
+/// Arguments of `cluster why`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Find out why a task has not started
+  cluster why web.3
+
+  # Check which nodes could run another replica
+  cluster why web
+
+  # Find out why a route is not being served
+  cluster why shop.example.com")]
 pub(crate) struct Why {
-    /// Task or service: a name such as web.3 or web, an id, or the host of a route
+    /// Task or service, by name (web.3, web) or ID, or the hostname of a route
     #[arg(value_name = "TASK|SERVICE")]
     reference: String,
-    /// How to print
+    /// Output format
     #[arg(long, value_enum, default_value_t, hide_default_value = true, env = "CLUSTER_FORMAT")]
     format: Format,
 }
 
 impl Why {
-    /// Prints the table.
+    /// Prints the explanation.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let client = &client.showing();
         let request = pb::ExplainRequest { reference: self.reference.clone() };

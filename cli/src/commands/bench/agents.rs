@@ -1,4 +1,5 @@
-//! `bench agents`: tasks durably placed, dispatched, run by fake agents over the real protocol, and acknowledged (docs/performance.md P5).
+//! `bench agents`: measures how fast tasks are durably scheduled, dispatched and acknowledged.
+//! Simulated agents run the tasks over the real protocol.
 
 use std::time::Duration;
 
@@ -13,35 +14,35 @@ use super::fleet::Fleet;
 use super::meter::{Meter, line};
 use crate::print;
 
-/// Flags of `bench agents`.
+/// Arguments of `cluster bench agents`.
 #[derive(Debug, Args)]
 pub(crate) struct Agents {
-    /// Fake nodes that join
+    /// Number of simulated nodes
     #[arg(long, default_value_t = 1_000)]
     nodes: usize,
-    /// Tasks of the service that they run
+    /// Number of tasks to run
     #[arg(long, default_value_t = 10_000)]
     tasks: u64,
-    /// Longest time for all tasks
+    /// Timeout for all tasks to start
     #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "2m")]
     patience: Duration,
 }
 
 impl Agents {
-    /// Measures from the request to the last acknowledgement.
+    /// Measures the time from the create request to the last acknowledgement.
     pub(crate) async fn run(self, target: &Target) -> Result<(), Failure> {
         let client = Client::open(target, print::words).await?;
         let label = request_id()[..8].to_owned();
         let joining = Meter::start();
         let fleet = Fleet::join(&client, self.nodes, &label).await?;
         let joined = joining.read();
-        print::words(&format!("{} fake nodes are ready after {:.1} s", self.nodes, joined.seconds));
+        print::words(&format!("{} simulated nodes are ready after {:.1} s", self.nodes, joined.seconds));
         let meter = Meter::start();
         let measured = run_tasks(&client, &fleet, &label, Wanted { tasks: self.tasks, patience: self.patience }, async || Ok(())).await;
         let reading = meter.read();
         fleet.leave().await?;
         measured?;
-        #[expect(clippy::cast_precision_loss, reason = "a figure for people")]
+        #[expect(clippy::cast_precision_loss, reason = "an approximate rate is sufficient")]
         let rate = self.tasks as f64 / reading.seconds;
         let figures = json!({
             "nodes": self.nodes, "tasks": self.tasks, "seconds": reading.seconds, "tasks_per_second": rate.round(),
@@ -51,13 +52,14 @@ impl Agents {
     }
 }
 
-/// How much a fleet is to run, and within which time.
+/// The number of tasks to run on the simulated nodes, and the timeout for starting them.
 pub(super) struct Wanted {
     pub(super) tasks: u64,
     pub(super) patience: Duration,
 }
 
-/// Runs a service on the nodes of a fleet until all its tasks are acknowledged and something else was done with them.
+/// Creates a service on the simulated nodes, waits until all its tasks are acknowledged, calls
+/// `then`, and removes the service.
 pub(super) async fn run_tasks(
     client: &Client,
     fleet: &Fleet,

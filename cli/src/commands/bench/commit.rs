@@ -1,5 +1,6 @@
-//! `bench commit`: writes that the cluster acknowledges through the control API. Each writer changes a label of a service of its own that
-//! has no tasks, so that writers do not meet and nothing runs.
+//! `bench commit`: measures write throughput and latency through the control API. Each writer
+//! updates a label on its own service, which has no replicas, so writers never conflict and no
+//! containers run.
 
 use std::time::{Duration, Instant};
 
@@ -12,25 +13,25 @@ use serde_json::json;
 use super::meter::{Meter, line, percentiles};
 use crate::print;
 
-/// The label that is written.
+/// The key of the label that the writers update.
 const LABEL: &str = "bench";
 
-/// Flags of `bench commit`.
+/// Arguments of `cluster bench commit`.
 #[derive(Debug, Args)]
 pub(crate) struct Commit {
-    /// Connections
+    /// Number of connections
     #[arg(long, default_value_t = 10)]
     connections: usize,
-    /// Writers on each connection
+    /// Number of concurrent writers per connection
     #[arg(long, default_value_t = 10)]
     streams: usize,
-    /// How long
+    /// Duration of the benchmark
     #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "5s")]
     time: Duration,
 }
 
 impl Commit {
-    /// Measures.
+    /// Runs the benchmark and prints the result.
     pub(crate) async fn run(self, target: &Target) -> Result<(), Failure> {
         let mut writers = Vec::new();
         for _ in 0..self.connections {
@@ -53,7 +54,7 @@ impl Commit {
             times.extend(outcome?);
         }
         let (median, worst) = percentiles(&mut times);
-        #[expect(clippy::cast_precision_loss, reason = "a figure for people")]
+        #[expect(clippy::cast_precision_loss, reason = "an approximate rate is sufficient")]
         let rate = times.len() as f64 / reading.seconds;
         let figures = json!({
             "connections": self.connections, "streams": self.streams, "writes": times.len(), "seconds": reading.seconds,
@@ -63,14 +64,14 @@ impl Commit {
     }
 }
 
-/// Writes one thing again and again.
+/// Repeatedly updates one service.
 pub(super) struct Writer {
     client: Client,
     service: pb::Service,
 }
 
 impl Writer {
-    /// Makes the service that it writes.
+    /// Creates the service that this writer updates.
     pub(super) async fn new(client: Client) -> Result<Self, Failure> {
         let request_id = request_id();
         let container = ContainerSpec { image: "bench".to_owned(), ..ContainerSpec::default() };
@@ -85,7 +86,7 @@ impl Writer {
         Ok(Self { client, service })
     }
 
-    /// One write, whatever version the service has: only this writer changes it.
+    /// Performs one write. Skips the version check, because no other client changes the service.
     pub(super) async fn write(&mut self) -> Result<(), Failure> {
         let request_id = request_id();
         let mut spec = self.service.spec.clone().unwrap_or_default();
@@ -107,7 +108,7 @@ impl Writer {
         (self, Ok(times))
     }
 
-    /// Takes the service away again.
+    /// Removes the service.
     pub(super) async fn remove(self) -> Result<(), Failure> {
         let request = pb::RemoveServiceRequest { reference: self.service.id, request_id: request_id() };
         answer(self.client.control().remove_service(request)).await.map(|_| ())

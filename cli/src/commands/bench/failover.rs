@@ -1,5 +1,5 @@
-//! `bench failover`: writes one after the other, kills a manager's process, and says how long no write was acknowledged
-//! (docs/performance.md P9).
+//! `bench failover`: writes continuously, kills a manager's process, and reports the longest time
+//! without an acknowledged write.
 
 use std::time::{Duration, Instant};
 
@@ -11,24 +11,25 @@ use super::commit::Writer;
 use super::meter::{Meter, line};
 use crate::print;
 
-/// A write that takes longer is given up and sent again: its connection may lead to the dead.
+/// A write is retried after this timeout, because its connection may lead to the killed manager.
 const GIVE_UP: Duration = Duration::from_millis(250);
-/// Steady writing before the kill.
+/// How long to write before the kill.
 const BEFORE: Duration = Duration::from_secs(1);
 
-/// Flags of `bench failover`.
+/// Arguments of `cluster bench failover`.
 #[derive(Debug, Args)]
 pub(crate) struct Failover {
-    /// Process that gets SIGKILL: the leader's daemon on this machine, while -H names another manager; without it only the writing is watched
+    /// PID of the leader's daemon on this machine, to kill with SIGKILL; point -H at another
+    /// manager. If omitted, no process is killed
     #[arg(long)]
     pid: Option<u32>,
-    /// How long it is written after the kill
+    /// How long to keep writing after the kill
     #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "5s")]
     time: Duration,
 }
 
 impl Failover {
-    /// Measures.
+    /// Runs the benchmark and prints the result.
     pub(crate) async fn run(self, target: &Target) -> Result<(), Failure> {
         let mut writer = Writer::new(Client::open(target, print::words).await?).await?;
         let meter = Meter::start();
@@ -47,7 +48,7 @@ impl Failover {
     }
 }
 
-/// The longest time between two acknowledged writes, and how many there were.
+/// Returns the longest interval between two acknowledged writes, and the number of writes.
 async fn longest_gap(writer: &mut Writer, time: Duration) -> (Duration, u64) {
     let (begun, mut last) = (Instant::now(), Instant::now());
     let (mut longest, mut writes) = (Duration::ZERO, 0);
@@ -58,7 +59,7 @@ async fn longest_gap(writer: &mut Writer, time: Duration) -> (Duration, u64) {
                 last = Instant::now();
                 writes += 1;
             }
-            // Refused at once while there is no leader: not too often.
+            // Writes fail immediately while there is no leader, so pause before retrying.
             Ok(Err(_)) => tokio::time::sleep(Duration::from_millis(5)).await,
             Err(_) => {}
         }

@@ -1,4 +1,5 @@
-//! Fake nodes that join a cluster as real ones do: a key, a certificate and a session each; and how they leave again.
+//! Simulated nodes for benchmarks. They join the cluster like real nodes, each with its own key,
+//! certificate and session, and are removed afterwards.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,12 +14,12 @@ use futures::{StreamExt, TryStreamExt};
 
 use super::failed;
 
-/// Requests on their way at the same time.
+/// The maximum number of requests in flight.
 const AT_ONCE: usize = 32;
-/// How long all sessions may take to open.
+/// The timeout for opening all sessions.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// The fake nodes of a cluster.
+/// A set of simulated nodes that have joined a cluster.
 pub(super) struct Fleet {
     client: Client,
     ids: Vec<String>,
@@ -26,12 +27,12 @@ pub(super) struct Fleet {
 }
 
 impl Fleet {
-    /// Joins that many nodes and labels them `bench=LABEL`.
+    /// Joins `count` nodes and labels them `bench=LABEL`.
     pub(super) async fn join(client: &Client, count: usize, label: &str) -> Result<Self, Failure> {
         let request = pb::GetJoinTokenRequest { role: pb::Role::WorkerNode.into(), rotate: false, ..Default::default() };
         let found = answer(client.control().get_join_token(request)).await?;
         let token: JoinToken = found.token.parse().map_err(failed)?;
-        let manager = found.addresses.first().ok_or_else(|| failed("the cluster names no manager's address"))?;
+        let manager = found.addresses.first().ok_or_else(|| failed("the cluster reported no manager address"))?;
         let channel = tls::connect_pinned(manager, token.ca_digest).map_err(failed)?;
         let issue = |number| issue(CaClient::new(channel.clone()), found.token.clone(), number);
         let nodes: Vec<FleetNode> = futures::stream::iter(0..count).map(issue).buffer_unordered(AT_ONCE).try_collect().await?;
@@ -58,7 +59,7 @@ impl Fleet {
         futures::stream::iter(&self.ids).map(set).buffer_unordered(AT_ONCE).try_collect().await
     }
 
-    /// Ends the agents and takes their nodes out of the cluster.
+    /// Stops the agents and removes their nodes from the cluster.
     pub(super) async fn leave(self) -> Result<(), Failure> {
         self.agents.shutdown().await;
         let client = &self.client;
@@ -70,7 +71,7 @@ impl Fleet {
     }
 }
 
-/// A certificate for a new node.
+/// Requests a certificate for a new node.
 async fn issue(mut ca: CaClient<tonic::transport::Channel>, token: String, number: usize) -> Result<FleetNode, Failure> {
     let (key, csr_pem) = cluster_manager::ca::key_and_request().map_err(failed)?;
     let description = pb::NodeDescription {
@@ -79,13 +80,13 @@ async fn issue(mut ca: CaClient<tonic::transport::Channel>, token: String, numbe
         arch: std::env::consts::ARCH.to_owned(),
         capacity: Some(pb::Reservation { nano_cpus: 64_000_000_000, memory: 256 << 30 }),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        // The agent says it in its session.
+        // The agent reports this address when it opens its session.
         data_address: String::new(),
         generic: std::collections::HashMap::new(),
         registry: 0,
         format: cluster_types::Format::NEWEST.0,
     };
-    // Nobody dials a worker; each needs an address of its own all the same.
+    // Nothing connects to a worker, but each one still needs a unique address.
     let advertise_address = format!("127.66.{}.{}:4740", number / 250, number % 250 + 1);
     let request = pb::IssueRequest { token, csr_pem, description: Some(description), advertise_address };
     let issued = answer(ca.issue(request)).await?;

@@ -1,5 +1,6 @@
-//! `bench lifecycle`: one replica at a time on this host: from the request to `Running` in the cluster's log (docs/performance.md P4), and
-//! from a killed container process to its replacement there (P12). It looks at once whenever the cluster says that something changed.
+//! `bench lifecycle`: measures two latencies for a single replica on this host: from the create
+//! request until `Running` is committed, and from killing the container until its replacement is
+//! running. It watches for changes instead of polling.
 
 use std::time::{Duration, Instant};
 
@@ -14,28 +15,28 @@ use super::meter::{line, spread};
 use super::{failed, kill, trial};
 use crate::print;
 
-/// Flags of `bench lifecycle`.
+/// Arguments of `cluster bench lifecycle`.
 #[derive(Debug, Args)]
 pub(crate) struct Lifecycle {
-    /// Image that this host has, whose process runs on
+    /// Image with a long-running command; must be present on this host
     #[arg(long, value_name = "IMAGE")]
     image: String,
-    /// Services that are created, one after the other
+    /// Number of rounds; each round creates one service
     #[arg(long, default_value_t = 20)]
     rounds: u32,
-    /// Longest time for each step
+    /// Timeout for each step
     #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "30s")]
     patience: Duration,
 }
 
-/// A replica that runs.
+/// A running replica and the PID of its container.
 struct Running {
     task: TaskId,
     pid: u32,
 }
 
 impl Lifecycle {
-    /// Measures.
+    /// Runs the benchmark and prints the result.
     pub(crate) async fn run(self, target: &Target) -> Result<(), Failure> {
         let client = Client::open(target, print::words).await?;
         let (mut created, mut replaced) = (Vec::new(), Vec::new());
@@ -64,7 +65,7 @@ impl Lifecycle {
         Ok((create, begun.elapsed()))
     }
 
-    /// The replica that runs, when it is another one than `before`.
+    /// Waits for a running replica other than `before`.
     async fn until_running(&self, client: &Client, name: &str, before: Option<TaskId>) -> Result<Running, Failure> {
         let waiting = async {
             let mut changes = answer(client.control().watch(pb::WatchRequest { service: name.to_owned() })).await?;
@@ -74,9 +75,9 @@ impl Lifecycle {
                     return Ok(running);
                 }
             }
-            Err(failed("another manager leads now"))
+            Err(failed("the leader changed"))
         };
-        let late = |_| Err(failed(format!("{name} does not run after {:?}", self.patience)));
+        let late = |_| Err(failed(format!("{name} is not running after {:?}", self.patience)));
         tokio::time::timeout(self.patience, waiting).await.unwrap_or_else(late)
     }
 }

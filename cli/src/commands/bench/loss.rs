@@ -1,5 +1,5 @@
-//! `bench loss`: from a host that is cut off to its tasks running on other hosts (docs/performance.md P11). How a host is cut off and
-//! brought back is the caller's command: a cable, a rule, a switch.
+//! `bench loss`: measures the time from disconnecting a node until its tasks run on other nodes.
+//! The user supplies the shell commands that disconnect and reconnect the node.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -14,37 +14,37 @@ use super::failed;
 use super::meter::{line, spread};
 use crate::print;
 
-/// Between two looks at the tasks.
+/// The interval between checks of the tasks.
 const LOOK: Duration = Duration::from_millis(5);
 
-/// Flags of `bench loss`.
+/// Arguments of `cluster bench loss`.
 #[derive(Debug, Args)]
 pub(crate) struct Loss {
-    /// Image that all hosts have, whose process runs on
+    /// Image with a long-running command; must be present on all nodes
     #[arg(long, value_name = "IMAGE")]
     image: String,
-    /// Node that is cut off; no manager
+    /// Node to disconnect; must be a worker
     #[arg(long, value_name = "NODE")]
     node: String,
-    /// Shell command that cuts it off
+    /// Shell command that disconnects the node
     #[arg(long, value_name = "COMMAND")]
     cut: String,
-    /// Shell command that brings it back
+    /// Shell command that reconnects the node
     #[arg(long, value_name = "COMMAND")]
     heal: String,
-    /// Tasks of the service that is made for it
+    /// Number of replicas of the test service
     #[arg(long, value_name = "N", default_value_t = 6)]
     replicas: u64,
-    /// How often
+    /// Number of rounds
     #[arg(long, default_value_t = 10)]
     rounds: u32,
-    /// Longest time for each step
+    /// Timeout for each step
     #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "1m")]
     patience: Duration,
 }
 
 impl Loss {
-    /// Measures.
+    /// Runs the benchmark and prints the result.
     pub(crate) async fn run(self, target: &Target) -> Result<(), Failure> {
         let client = Client::open(target, print::words).await?;
         let node = client.one::<NodeView>(&self.node).await?.node.id;
@@ -62,7 +62,7 @@ impl Loss {
     fn service(&self, name: &str) -> ServiceSpec {
         let container = ContainerSpec { image: self.image.clone(), ..ContainerSpec::default() };
         let mode = ServiceMode::Replicated { replicas: self.replicas };
-        // The node that came back gets tasks again by itself.
+        // Rebalancing moves tasks back to the node after it reconnects.
         let placement = Placement { auto_rebalance: true, ..Placement::default() };
         ServiceSpec {
             name: name.to_owned(),
@@ -75,17 +75,17 @@ impl Loss {
     async fn rounds(&self, client: &Client, name: &str, node: NodeId) -> Result<Vec<Duration>, Failure> {
         let mut times = Vec::new();
         for _ in 0..self.rounds {
-            let ready = self.until("the tasks run, some of them on the node", async || {
+            let ready = self.until("all tasks are running, some of them on the node", async || {
                 let on = placed(client, name, node).await?;
                 Ok(on.0 > 0 && on.0 + on.1 == self.replicas)
             });
             ready.await?;
             shell(&self.cut)?;
             let cut = Instant::now();
-            self.until("all tasks run elsewhere", async || Ok(placed(client, name, node).await?.1 == self.replicas)).await?;
+            self.until("all tasks are running on other nodes", async || Ok(placed(client, name, node).await?.1 == self.replicas)).await?;
             times.push(cut.elapsed());
             shell(&self.heal)?;
-            self.until("the node is back", async || Ok(client.one::<NodeView>(&self.node).await?.node.status.state == NodeState::Ready))
+            self.until("the node is ready again", async || Ok(client.one::<NodeView>(&self.node).await?.node.status.state == NodeState::Ready))
                 .await?;
         }
         Ok(times)
@@ -98,12 +98,13 @@ impl Loss {
             }
             Ok(())
         };
-        let late = |_| Err(failed(format!("after {:?}, not: {what}", self.patience)));
+        let late = |_| Err(failed(format!("timed out after {:?} waiting until {what}", self.patience)));
         tokio::time::timeout(self.patience, waiting).await.unwrap_or_else(late)
     }
 }
 
-/// How many tasks of a service run on a node, and how many elsewhere.
+/// Returns the number of a service's tasks that are running on `node`, and the number on other
+/// nodes.
 async fn placed(client: &Client, name: &str, node: NodeId) -> Result<(u64, u64), Failure> {
     let tasks = client.tasks(pb::ListTasksRequest { service: name.to_owned(), ..Default::default() }).await?;
     let runs = |view: &&TaskView| view.task.is_wanted() && view.task.status.state == TaskState::Running;
@@ -113,5 +114,5 @@ async fn placed(client: &Client, name: &str, node: NodeId) -> Result<(u64, u64),
 
 fn shell(command: &str) -> Result<(), Failure> {
     let ended = Command::new("sh").args(["-c", command]).status().map_err(failed)?;
-    if ended.success() { Ok(()) } else { Err(failed(format!("`{command}` ended with {ended}"))) }
+    if ended.success() { Ok(()) } else { Err(failed(format!("`{command}` failed with {ended}"))) }
 }

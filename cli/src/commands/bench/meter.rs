@@ -1,4 +1,4 @@
-//! The clock of a measurement: wall time, this process's CPU time, the machine's load; and the line that it prints.
+//! Measures wall-clock and CPU time for benchmarks, and prints their results.
 
 use std::time::{Duration, Instant};
 
@@ -7,17 +7,17 @@ use serde_json::{Value, json};
 
 use crate::print;
 
-/// A measurement that runs.
+/// A measurement in progress.
 #[derive(Debug)]
 pub(super) struct Meter {
     begun: Instant,
     cpu: f64,
 }
 
-/// What it took.
+/// The time elapsed since a measurement started.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Reading {
-    /// Wall time, in seconds.
+    /// Wall-clock time, in seconds.
     pub(super) seconds: f64,
     /// CPU time of this process, in seconds.
     pub(super) cpu_seconds: f64,
@@ -33,17 +33,19 @@ impl Meter {
     }
 }
 
-/// User and system time of this process, from `/proc`; zero where that cannot be read.
+/// Returns the user and system CPU time of this process in seconds, or zero if `/proc` cannot be
+/// read.
 fn cpu() -> f64 {
-    /// The unit of these fields on every architecture of Linux, in 1/s.
+    /// Clock ticks per second (`USER_HZ`), the unit of these fields on Linux.
     const TICKS: f64 = 100.0;
     let text = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // After the name, which may hold spaces: state is field 3, so utime (14) is the 12th.
+    // Skip the process name, which may contain spaces. The next field is field 3 (state), so
+    // `utime` (field 14) is the 12th.
     let fields = text.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11).take(2);
     fields.filter_map(|field| field.parse::<f64>().ok()).sum::<f64>() / TICKS
 }
 
-/// Prints a figure as one line, with where it was measured.
+/// Prints the results as one line of JSON, adding the load average, the CPU count and the version.
 pub(super) fn line(name: &str, mut figures: Value) -> Result<(), Failure> {
     let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     figures["bench"] = json!(name);
@@ -53,7 +55,7 @@ pub(super) fn line(name: &str, mut figures: Value) -> Result<(), Failure> {
     print::data(&format!("{figures}\n"))
 }
 
-/// Middle and 99th percentile of some times, in milliseconds.
+/// Sorts `times` and returns the median and the 99th percentile, in milliseconds.
 pub(super) fn percentiles(times: &mut [Duration]) -> (f64, f64) {
     times.sort_unstable();
     let at = |percent: usize| times.get((times.len() * percent / 100).min(times.len().saturating_sub(1)));
@@ -61,7 +63,7 @@ pub(super) fn percentiles(times: &mut [Duration]) -> (f64, f64) {
     (milliseconds(at(50)), milliseconds(at(99)))
 }
 
-/// Middle, 99th percentile and best of some times.
+/// Returns the median, 99th percentile and minimum of `times` as JSON.
 pub(super) fn spread(times: &mut [Duration]) -> Value {
     let (median, worst) = percentiles(times);
     json!({ "median_ms": median, "p99_ms": worst, "min_ms": times.first().map(|time| time.as_secs_f64() * 1e3) })

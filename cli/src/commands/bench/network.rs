@@ -1,5 +1,5 @@
-//! `bench network`: the data path of one host with thousands of services (docs/performance.md P16). The work is done by the network crate,
-//! in namespaces that end with it.
+//! `bench network`: measures the data path of one host with thousands of services. The network
+//! crate runs the benchmark in temporary namespaces.
 
 use std::time::Duration;
 
@@ -12,22 +12,22 @@ use serde_json::{Value, json};
 use super::failed;
 use super::meter::{Meter, line, percentiles};
 
-/// Flags of `bench network`.
+/// Arguments of `cluster bench network`.
 #[derive(Debug, Args)]
 pub(crate) struct Network {
-    /// Services
+    /// Number of services
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     services: u32,
-    /// Endpoints of each service
+    /// Number of endpoints per service
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=8))]
     endpoints: u16,
-    /// Connects of each kind
+    /// Number of connections per path (direct, service address, published port)
     #[arg(long, default_value_t = 2_000)]
     connections: usize,
 }
 
 impl Network {
-    /// Measures.
+    /// Runs the benchmark and prints the result.
     pub(crate) fn run(self) -> Result<(), Failure> {
         let plan = Plan { services: self.services, endpoints: usize::from(self.endpoints), connections: self.connections };
         let (meter, busy) = (Meter::start(), machine_cpu().as_secs_f64());
@@ -39,7 +39,7 @@ impl Network {
         figures["connections"] = json!(self.connections);
         figures["seconds"] = json!(reading.seconds);
         figures["cpu_seconds"] = json!(reading.cpu_seconds);
-        // That of `nft` counts, and so does that of everything else.
+        // This includes the CPU time of `nft` and of every other process on the machine.
         figures["machine_cpu_seconds"] = json!(busy);
         figures["optimised"] = json!(!cfg!(debug_assertions));
         line("network", figures)
@@ -62,7 +62,7 @@ fn figures(mut measured: Figures) -> Value {
     })
 }
 
-/// Middle and 99th percentile.
+/// Returns the median and the 99th percentile, in microseconds.
 fn microseconds(times: &mut [Duration]) -> (f64, f64) {
     let (median, worst) = percentiles(times);
     (median * 1e3, worst * 1e3)

@@ -1,4 +1,5 @@
-//! `bench place`: how fast waiting tasks get their nodes (docs/performance.md P6). Pure: no disk, no network, one thread.
+//! `bench place`: measures how fast the scheduler assigns pending tasks to nodes. It runs on one
+//! thread, without disk or network I/O.
 
 use std::sync::Arc;
 
@@ -16,25 +17,25 @@ use super::meter::{Meter, line};
 
 const NOW: Timestamp = Timestamp(1_000_000);
 
-/// Flags of `bench place`.
+/// Arguments of `cluster bench place`.
 #[derive(Debug, Args)]
 pub(crate) struct Place {
-    /// Nodes
+    /// Number of nodes
     #[arg(long, default_value_t = 1_000)]
     nodes: u64,
-    /// Tasks that wait
+    /// Number of pending tasks
     #[arg(long, default_value_t = 100_000)]
     tasks: u64,
-    /// Services that they belong to
+    /// Number of services that the tasks belong to
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     services: u64,
-    /// Times that all are placed; the fastest counts
+    /// Number of rounds; the fastest is reported
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
 }
 
 impl Place {
-    /// Measures.
+    /// Runs the benchmark and prints the result.
     pub(crate) fn run(self) -> Result<(), Failure> {
         let view = self.cluster().view();
         let mut best: Option<(f64, f64, usize)> = None;
@@ -48,7 +49,7 @@ impl Place {
             }
         }
         let (seconds, cpu_seconds, placed) = best.unwrap_or_default();
-        #[expect(clippy::cast_precision_loss, reason = "a figure for people")]
+        #[expect(clippy::cast_precision_loss, reason = "an approximate rate is sufficient")]
         let rate = placed as f64 / seconds;
         let figures = json!({
             "nodes": self.nodes, "tasks": self.tasks, "services": self.services, "placed": placed,

@@ -1,7 +1,9 @@
-//! `bench scale`: from no replica to many that run, as the cluster's log says it (docs/performance.md P1), and back.
+//! `bench scale`: measures the time to scale from zero to many running replicas, according to the
+//! cluster state, and back to zero.
 //!
-//! The processor time (P2) is this whole machine's, the kernel's workers and the containers' programs included, until it has been quiet again
-//! for a while. It means something where all hosts are on this machine, and nothing else runs there.
+//! The CPU time covers the whole machine, including kernel threads and the processes in the
+//! containers, and extends a few seconds past each phase. It is only meaningful if all nodes run on
+//! this machine and nothing else does.
 
 use std::time::{Duration, Instant};
 
@@ -14,29 +16,29 @@ use super::meter::{line, percentiles};
 use super::{failed, trial};
 use crate::print;
 
-/// Between two looks at how many run.
+/// The minimum interval between checks of the number of running replicas.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
-/// What is put off until after a start or an end is done by then.
+/// How long to wait after each phase, so that deferred work is included in the CPU time.
 const REST: Duration = Duration::from_secs(3);
 
-/// Flags of `bench scale`.
+/// Arguments of `cluster bench scale`.
 #[derive(Debug, Args)]
 pub(crate) struct Scale {
-    /// Image that all hosts have, whose process runs on
+    /// Image with a long-running command; must be present on all nodes
     #[arg(long, value_name = "IMAGE")]
     image: String,
-    /// Replicas of each service
+    /// Number of replicas per service
     #[arg(long, default_value_t = 120, value_parser = clap::value_parser!(u32).range(1..))]
     replicas: u32,
-    /// Services that are created, one after the other
+    /// Number of rounds; each round creates one service
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Longest time for each step
+    /// Timeout for each step
     #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "5m")]
     patience: Duration,
 }
 
-/// What one way took in each round.
+/// The wall-clock and CPU times of one phase (scaling up or down), one entry per round.
 #[derive(Default)]
 struct Way {
     times: Vec<Duration>,
@@ -44,9 +46,10 @@ struct Way {
 }
 
 impl Scale {
-    /// Measures.
+    /// Runs the benchmark and prints the result.
     pub(crate) async fn run(self, target: &Target) -> Result<(), Failure> {
-        // On a machine that is this busy, managers may be late to confirm a read. An old answer can only make the figures worse.
+        // On a busy machine, managers may be slow to confirm a read, so allow stale reads. They can
+        // only make the results worse.
         let client = Client::open(target, print::words).await?.showing();
         let (mut up, mut down) = (Way::default(), Way::default());
         for _ in 0..self.rounds {
@@ -63,7 +66,7 @@ impl Scale {
         trial::create(client, name, &self.image, self.replicas.into()).await?;
         while client.one::<ServiceView>(name).await?.running < self.replicas.into() {
             if begun.elapsed() > self.patience {
-                return Err(failed(format!("not all replicas of {name} run after {:?}", self.patience)));
+                return Err(failed(format!("not all replicas of {name} are running after {:?}", self.patience)));
             }
             tokio::time::sleep(LOOK_AGAIN.max(begun.elapsed() / 50)).await;
         }

@@ -1,5 +1,6 @@
-//! `bench start`: containers a second and CPU time for each (docs/performance.md P3): the embedded runtime, runc and crun in turn, on the same
-//! bundle. Each container runs `busybox true`, and counts when it has ended and is removed.
+//! `bench start`: measures container starts per second and the CPU time per start. The embedded
+//! runtime, runc and crun take turns on the same bundle. Each container runs `busybox true` and is
+//! counted once it has exited and been removed.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,28 +16,28 @@ use serde_json::{Value, json};
 use super::failed;
 use super::meter::line;
 
-/// Flags of `bench start`.
+/// Arguments of `cluster bench start`.
 #[derive(Debug, Args)]
 pub(crate) struct Start {
-    /// Containers of each runtime in a round
+    /// Number of containers per runtime and round
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     containers: u32,
-    /// Containers that are started at the same time
+    /// Number of containers to start concurrently
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
     parallel: u32,
-    /// How often each runtime has its turn; the figures are medians
+    /// Number of rounds; the median is reported
     #[arg(long, default_value_t = 5)]
     rounds: u32,
-    /// A static busybox
+    /// Path to a statically linked busybox binary
     #[arg(long, default_value = "/bin/busybox", value_name = "FILE")]
     busybox: PathBuf,
-    /// Directory for the containers; removed at the end
+    /// Scratch directory for the containers; removed afterwards
     #[arg(long, default_value = "/var/tmp/cluster-bench", value_name = "DIR")]
     dir: PathBuf,
 }
 
 impl Start {
-    /// Measures all runtimes one after the other.
+    /// Benchmarks each runtime in turn.
     pub(crate) async fn run(self) -> Result<(), Failure> {
         std::fs::create_dir(&self.dir).map_err(|error| failed(format!("{}: {error}", self.dir.display())))?;
         let measured = self.measure().await;
@@ -74,7 +75,7 @@ impl Start {
     }
 }
 
-/// The figures of one runtime, or why it has none.
+/// Returns the median results of one runtime, or its first error.
 fn medians(turns: &[StartFigures]) -> Value {
     if let Some(error) = turns.iter().find_map(|turn| turn.error.as_ref()) {
         return json!({ "error": error });
@@ -87,7 +88,7 @@ fn medians(turns: &[StartFigures]) -> Value {
     json!({ "containers_per_second": median(|turn| turn.per_second.round()), "cpu_ms_each": median(|turn| turn.cpu_ms) })
 }
 
-/// The root file system as an image.
+/// An image source that serves one root file system for every image name.
 struct OneImage(PathBuf);
 
 #[tonic::async_trait]

@@ -1,4 +1,4 @@
-//! `bench top`: how long a look at what all tasks of a cluster use takes.
+//! `bench top`: measures the time to collect the resource usage of all tasks in a cluster.
 
 use std::time::Duration;
 
@@ -12,25 +12,26 @@ use super::fleet::Fleet;
 use super::meter::{Meter, line};
 use crate::print;
 
-/// Flags of `bench top`.
+/// Arguments of `cluster bench top`.
 #[derive(Debug, Args)]
 pub(crate) struct Top {
-    /// Fake nodes that join
+    /// Number of simulated nodes
     #[arg(long, default_value_t = 100)]
     nodes: usize,
-    /// Tasks that run on them
+    /// Number of tasks to run
     #[arg(long, default_value_t = 1_000)]
     tasks: u64,
-    /// Looks; the one in the middle counts
+    /// Number of rounds; the median is reported
     #[arg(long, default_value_t = 21, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Longest time until all tasks run
+    /// Timeout for all tasks to start
     #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "2m")]
     patience: Duration,
 }
 
 impl Top {
-    /// Measures a whole `cluster top tasks`, both readings and the moment between them included.
+    /// Measures a complete `cluster top tasks`, including both samples and the interval between
+    /// them.
     pub(crate) async fn run(self, target: &Target) -> Result<(), Failure> {
         let client = Client::open(target, print::words).await?;
         let label = request_id()[..8].to_owned();
@@ -58,7 +59,8 @@ impl Top {
     }
 }
 
-/// How long it takes, and how many tasks it shows: a busy machine loses fake nodes.
+/// Collects the usage once. Returns the elapsed seconds and the number of tasks reported, which can
+/// be too low because simulated nodes drop out on a busy machine.
 async fn look(client: &Client) -> Result<(f64, u64), Failure> {
     let meter = Meter::start();
     let picture = Look::begin(client, pb::UsageRequest::default()).await?.next().await?;

@@ -1,4 +1,4 @@
-//! The service that a measurement of real containers makes, and takes away again.
+//! Creates and removes the service for benchmarks that run real containers.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -9,10 +9,10 @@ use cluster_types::{ContainerSpec, RestartPolicy, ServiceMode, ServiceSpec, Task
 
 use super::failed;
 
-/// Between two looks for what is left of a service.
+/// The base interval between checks for remaining tasks.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Asks for it. A replica that ends is replaced at once.
+/// Creates the service. Replicas that exit are replaced without a delay.
 pub(super) async fn create(client: &Client, name: &str, image: &str, replicas: u64) -> Result<(), Failure> {
     let task = TaskSpec {
         container: ContainerSpec { image: image.to_owned(), ..ContainerSpec::default() },
@@ -24,7 +24,8 @@ pub(super) async fn create(client: &Client, name: &str, image: &str, replicas: u
     answer(client.control().create_service(request)).await.map(drop)
 }
 
-/// Until nothing of it is left: what is cleaned up is not the next round's affair. Says how long that took.
+/// Removes the service and waits until all its tasks are gone, so that the cleanup does not affect
+/// the next round. Returns the elapsed time.
 pub(super) async fn remove(client: &Client, name: String, patience: Duration) -> Result<Duration, Failure> {
     let tasks = client.tasks(pb::ListTasksRequest { service: name.clone(), ..Default::default() }).await?;
     let tasks: BTreeSet<TaskId> = tasks.iter().map(|view| view.task.id).collect();
@@ -32,9 +33,9 @@ pub(super) async fn remove(client: &Client, name: String, patience: Duration) ->
     answer(client.control().remove_service(pb::RemoveServiceRequest { reference: name, request_id: request_id() })).await?;
     while client.tasks(pb::ListTasksRequest::default()).await?.iter().any(|view| tasks.contains(&view.task.id)) {
         if begun.elapsed() > patience {
-            return Err(failed(format!("tasks of a removed service are still there after {patience:?}")));
+            return Err(failed(format!("tasks of the removed service still exist after {patience:?}")));
         }
-        // A long list must not keep the processors from what it waits for.
+        // Poll less often for long lists, so that listing does not take CPU time from the cleanup.
         tokio::time::sleep(LOOK_AGAIN * (1 + u32::try_from(tasks.len() / 100).unwrap_or(0))).await;
     }
     Ok(begun.elapsed())

@@ -1,4 +1,5 @@
-//! `cluster certificate issuer`: whom the cluster asks by ACME.
+//! `cluster certificate issuer`: configures the ACME CAs from which the cluster orders
+//! certificates.
 
 use std::path::PathBuf;
 
@@ -11,60 +12,74 @@ use super::read;
 use crate::print;
 use crate::render::output::ListFlags;
 
-/// Directories that have a short name.
+/// Short names for well-known ACME directory URLs.
 const KNOWN: [(&str, &str); 3] = [
     ("letsencrypt", cluster_types::Issuer::USUAL),
     ("letsencrypt-staging", "https://acme-staging-v02.api.letsencrypt.org/directory"),
     ("zerossl", "https://acme.zerossl.com/v2/DV90"),
 ];
 
-/// The verbs of authorities.
+/// Subcommands of `cluster certificate issuer`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Issuer {
-    /// List them: the first, and the fallback if there is one
+    /// List the primary issuer and the fallback, if any
     #[command(visible_alias = "list")]
     Ls(ListFlags),
-    /// Order from this authority from now on, and agree to its terms; certificates of the one before are replaced
+    /// Set the issuer and accept its terms of service; certificates from the previous issuer are
+    /// replaced
     Set(Set),
-    /// Remove one; without a first, Let's Encrypt is asked
+    /// Remove an issuer; without a primary issuer, Let's Encrypt is used
     #[command(visible_alias = "remove")]
     Rm {
-        /// Which
-        #[arg(value_parser = ["first", "fallback"])]
+        /// Issuer to remove: the primary (first) or the fallback
+        #[arg(value_name = "ISSUER", value_parser = ["first", "fallback"])]
         name: String,
     },
 }
 
-/// Flags of `certificate issuer set`.
+/// Arguments of `cluster certificate issuer set`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Use Let's Encrypt with a DNS hook for wildcard certificates
+  cluster certificate issuer set letsencrypt --email ops@example.com \\
+    --dns-program /usr/local/bin/dns-hook
+
+  # Use a private ACME server
+  cluster certificate issuer set https://ca.lan/directory --ca-file root.pem
+
+  # Add ZeroSSL as a fallback
+  cluster certificate issuer set zerossl --fallback \\
+    --eab-id KEY_ID --eab-key-file eab.key")]
 pub(crate) struct Set {
-    /// The address of its ACME directory, or letsencrypt, letsencrypt-staging or zerossl
+    /// ACME directory URL, or one of letsencrypt, letsencrypt-staging and zerossl
     directory: String,
-    /// Ask it only when the first one fails
+    /// Use this issuer only when the primary issuer fails
     #[arg(long)]
     fallback: bool,
-    /// Whom it may write to
-    #[arg(long, value_name = "ADDRESS")]
+    /// Contact email address for the ACME account
+    #[arg(long, value_name = "EMAIL")]
     email: Option<String>,
-    /// What its server is believed by, as PEM, if the managers' hosts do not know it
+    /// CA certificate (PEM) for the ACME server, if it is not in the managers' trust store
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
-    /// The key id of an account that was made elsewhere
+    /// Key ID for external account binding (EAB)
     #[arg(long, value_name = "ID", requires = "eab_key_file")]
     eab_id: Option<String>,
-    /// File with the key of that account; - for standard input
+    /// File with the EAB key, or - for standard input
     #[arg(long, value_name = "FILE", requires = "eab_id")]
     eab_key_file: Option<PathBuf>,
-    /// The kind of certificate, such as shortlived
+    /// ACME certificate profile, such as shortlived
     #[arg(long, value_name = "NAME")]
     profile: Option<String>,
-    /// The only proof to try: http-01, tls-alpn-01 or dns-01
-    #[arg(long)]
+    /// Use only this challenge type: http-01, tls-alpn-01 or dns-01
+    #[arg(long, value_name = "CHALLENGE")]
     proof: Option<Proof>,
-    /// For wildcards: a program on every manager's host, called with present or cleanup, the name of a TXT record and its value
-    #[arg(long, value_name = "PATH")]
+    /// DNS-01 hook, required for wildcard certificates. It must exist on every manager, and is
+    /// called as PROGRAM present|cleanup RECORD VALUE
+    #[arg(long, value_name = "PROGRAM")]
     dns_program: Option<String>,
-    /// Order also for names that the leader does not see lead to this cluster
+    /// Skip the check that a domain points to this cluster before ordering its certificate
     #[arg(long)]
     no_check: bool,
 }
@@ -105,8 +120,8 @@ impl Set {
             .await?;
         set.warnings.iter().for_each(|warning| print::words(&format!("warning: {warning}")));
         print::words(&format!(
-            "ok  certificates are ordered from {directory}{}",
-            if self.fallback { " when the first authority fails" } else { "" }
+            "ok  certificates will be ordered from {directory}{}",
+            if self.fallback { " when the primary issuer fails" } else { "" }
         ));
         Ok(())
     }

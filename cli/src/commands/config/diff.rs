@@ -1,4 +1,4 @@
-//! `cluster config diff`.
+//! `cluster config diff`: compares a config with a file or with its previous version.
 
 use std::path::PathBuf;
 
@@ -10,17 +10,17 @@ use super::cat::{read, version};
 use crate::commands::value::content;
 use crate::print;
 
-/// Flags of `config diff`.
+/// Arguments of `cluster config diff`.
 #[derive(Debug, Args)]
 pub(crate) struct Diff {
-    /// Config: name or id, with @N for an earlier version
+    /// Config name or ID. Append @N to select version N
     config: String,
-    /// File to compare it with, - for standard input; the version before when absent
+    /// File to compare with, or - for standard input [default: the previous version]
     file: Option<PathBuf>,
 }
 
 impl Diff {
-    /// Prints what changes from the older text to the newer one, as `diff -u` does. Nothing when nothing does.
+    /// Prints a unified diff from the old content to the new, or nothing if they are equal.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let client = &client.showing();
         let (reference, number) = version(&self.config);
@@ -28,7 +28,7 @@ impl Diff {
         let label = |number: u64| format!("{reference}@{number}");
         let (old, new) = match self.file {
             Some(file) => ((label(found.number), found.data), (file.display().to_string(), content(&file)?)),
-            None if found.number <= 1 => return Err(Failure::usage(format!("{} is the first version: name a file", label(found.number)))),
+            None if found.number <= 1 => return Err(Failure::usage(format!("{} is the first version; specify a file to compare it with", label(found.number)))),
             None => ((label(found.number - 1), read(client, reference, found.number - 1).await?.data), (label(found.number), found.data)),
         };
         let (before, after) = (String::from_utf8_lossy(&old.1), String::from_utf8_lossy(&new.1));

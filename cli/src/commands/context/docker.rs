@@ -1,6 +1,8 @@
-//! `cluster context docker`: contexts for docker's own command, and the list of those who may come to this host's port with one.
+//! `cluster context docker`: creates contexts for the Docker CLI and manages the client
+//! certificates for this host's Docker API port.
 //!
-//! No daemon is asked: the list is a file of the host, for root alone.
+//! These commands do not contact the daemon. The certificate list is a local file that only root
+//! can access.
 
 mod create;
 mod store;
@@ -20,27 +22,28 @@ use crate::print;
 use crate::render::output::ListFlags;
 use crate::target::Said;
 
-/// What can be done for docker's command.
+/// Subcommands of `cluster context docker`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Docker {
-    /// Write a context for docker: to a daemon's socket, or with a new certificate to this host's port
+    /// Create a Docker context for a daemon's socket, or for this host's TLS port with a new client
+    /// certificate
     Create(create::Create),
-    /// List the certificates that open this host's port
+    /// List the client certificates for this host's Docker API port
     #[command(visible_alias = "list")]
     Ls(ListFlags),
-    /// End certificates, and what is under way with them
+    /// Revoke client certificates and close their connections
     Revoke(Revoke),
 }
 
-/// Flags of `context docker revoke`.
+/// Arguments of `cluster context docker revoke`.
 #[derive(Debug, Args)]
 pub(crate) struct Revoke {
-    /// Names of certificates
+    /// Names of the certificates
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
 }
 
-/// The host that the command is for.
+/// The host that the command applies to, and the local daemon's data directory.
 struct Place<'a> {
     host: Host,
     data_dir: &'a Path,
@@ -81,24 +84,26 @@ fn revoke(name: &str, place: &Place<'_>) -> Result<(), Failure> {
     if place.clients(|clients| clients.revoke(name))? {
         return Ok(());
     }
-    let failure = Failure::new(code::NOT_FOUND, format!("there is no certificate `{name}` on this host")).exit(Exit::NotFound);
+    let failure = Failure::new(code::NOT_FOUND, format!("certificate `{name}` not found on this host")).exit(Exit::NotFound);
     let names = place.clients(Clients::all)?.into_iter().map(|client| client.name).collect();
-    Err(suggest::name(failure, name, names, "see all: cluster context docker ls"))
+    Err(suggest::name(failure, name, names, "list the certificates: cluster context docker ls"))
 }
 
 impl Place<'_> {
-    /// Does something with this host's list.
+    /// Calls `work` with this host's list of client certificates. Fails if the target host is
+    /// remote.
     fn clients<T>(&self, work: impl FnOnce(&Clients) -> io::Result<T>) -> Result<T, Failure> {
         if !matches!(self.host, Host::Socket(_)) {
-            return Err(Failure::usage(format!("each host keeps the certificates for its port, and this command goes to {}", self.host))
-                .fix("give it there: ssh root@HOST cluster context docker create NAME --tls HOST --export | docker context import NAME -")
-                .fix("for this host's: --context default"));
+            return Err(Failure::usage(format!("client certificates can only be managed on their own host, but this command is directed at {}", self.host))
+                .fix("run it on that host: ssh root@HOST cluster context docker create NAME \
+                 --tls HOST --export | docker context import NAME -")
+                .fix("to manage this host's certificates, add --context default"));
         }
         work(&Clients::of(self.data_dir)).map_err(|error| {
-            let failure = Failure::new("E0902", format!("the list of docker's clients in {}: {error}", self.data_dir.display()));
+            let failure = Failure::new("E0902", format!("cannot access the Docker client certificates in {}: {error}", self.data_dir.display()));
             match error.kind() {
-                io::ErrorKind::PermissionDenied => failure.exit(Exit::Denied).fix("run it with sudo"),
-                _ => failure.fix("where the daemon has another data directory: --identity DIR"),
+                io::ErrorKind::PermissionDenied => failure.exit(Exit::Denied).fix("run the command with sudo"),
+                _ => failure.fix("if the daemon uses another data directory, add --identity DIR"),
             }
         })
     }

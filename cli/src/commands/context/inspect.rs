@@ -1,4 +1,4 @@
-//! `cluster context inspect`.
+//! `cluster context inspect`: prints contexts as JSON.
 
 use clap::Args;
 use cluster_client::Failure;
@@ -8,19 +8,20 @@ use crate::print;
 use crate::render::row::{ContextRow, Row as _};
 use crate::render::template::{Shape, shape};
 
-/// Flags of `context inspect`.
+/// Arguments of `cluster context inspect`.
 #[derive(Debug, Args)]
 pub(crate) struct Inspect {
-    /// How to print: json (one object a line), or fields such as '{{.Host}}'; an indented array when absent
+    /// Output format: json (one object per line) or a template such as '{{.Host}}' [default:
+    /// indented JSON array]
     #[arg(short, long, value_parser = shape, default_value = "table", hide_default_value = true)]
     format: Shape,
-    /// Names of contexts; that in use when absent
+    /// Names of the contexts [default: the current context]
     #[arg(value_name = "NAME")]
     names: Vec<String>,
 }
 
 impl Inspect {
-    /// Prints all of them, or fails.
+    /// Prints the contexts. Prints nothing if any of them cannot be read.
     pub(crate) fn run(self, used: Option<&str>) -> Result<(), Failure> {
         let contexts = Contexts::own()?;
         let names = if self.names.is_empty() { vec![used.unwrap_or(DEFAULT).to_owned()] } else { self.names };

@@ -1,4 +1,4 @@
-//! `cluster context ls`.
+//! `cluster context ls`: lists contexts.
 
 use clap::Args;
 use cluster_client::Failure;
@@ -7,7 +7,7 @@ use crate::contexts::Contexts;
 use crate::render::output::ListFlags;
 use crate::render::row::ContextRow;
 
-/// Flags of `context ls`.
+/// Arguments of `cluster context ls`.
 #[derive(Debug, Args)]
 pub(crate) struct Ls {
     #[command(flatten)]
@@ -15,7 +15,7 @@ pub(crate) struct Ls {
 }
 
 impl Ls {
-    /// Prints them by name. One that cannot be read says why in its line.
+    /// Prints the contexts, sorted by name. The row of an unreadable context shows the error.
     pub(crate) fn run(self, used: Option<&str>) -> Result<(), Failure> {
         let (contexts, filters) = (Contexts::own()?, self.list.filters(&["name"])?);
         let mut names = contexts.names()?;

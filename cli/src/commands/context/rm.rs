@@ -1,4 +1,4 @@
-//! `cluster context rm`.
+//! `cluster context rm`: removes contexts.
 
 use clap::Args;
 use cluster_client::Failure;
@@ -7,19 +7,19 @@ use crate::commands::each::Each;
 use crate::contexts::Contexts;
 use crate::print;
 
-/// Flags of `context rm`.
+/// Arguments of `cluster context rm`.
 #[derive(Debug, Args)]
 pub(crate) struct Rm {
-    /// Also that in use
+    /// Remove a context even if it is the current one
     #[arg(short, long)]
     force: bool,
-    /// Names of contexts
+    /// Names of the contexts
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
 }
 
 impl Rm {
-    /// Removes each, and prints the names of those that are gone.
+    /// Removes each context and prints the names of those removed.
     pub(crate) fn run(self) -> Result<(), Failure> {
         let (contexts, mut each) = (Contexts::own()?, Each::default());
         for name in self.names {

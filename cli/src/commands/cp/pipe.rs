@@ -1,4 +1,4 @@
-//! The ends of a call as files have them: for what reads and writes archives.
+//! Blocking `Read` and `Write` adapters for a relay stream, used to pack and unpack archives.
 
 use std::io::{self, Read, Write};
 
@@ -7,7 +7,7 @@ use cluster_client::{CHUNK, Speaker};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::Receiver;
 
-/// Bytes that come.
+/// A blocking reader of the chunks received from a channel.
 pub(in crate::commands) struct Incoming {
     pieces: Receiver<Bytes>,
     piece: Bytes,
@@ -31,7 +31,7 @@ impl Read for Incoming {
     }
 }
 
-/// Bytes that go, from a thread that may wait.
+/// A blocking writer that sends chunks to a relay stream. Use it only on a thread that may block.
 pub(in crate::commands) struct Outgoing {
     speaker: Speaker,
     runtime: Handle,
@@ -42,7 +42,7 @@ impl Outgoing {
         Self { speaker, runtime: Handle::current() }
     }
 
-    /// Nothing more goes.
+    /// Signals the end of the input.
     pub(in crate::commands) fn end(&mut self) {
         self.runtime.block_on(self.speaker.end());
     }

@@ -1,4 +1,4 @@
-//! `exec --all`: the same command in every running container of a service, side by side.
+//! `exec --all`: runs a command concurrently in every running container of a service.
 
 use cluster_api::pb;
 use cluster_api::pb::errand::What;
@@ -9,14 +9,14 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use crate::print;
 use crate::render::plain::plain;
 
-/// Runs it everywhere; ends with the highest code.
+/// Runs the command in all containers and passes the highest exit code through.
 pub(super) async fn run(client: &Client, reference: &str, wanted: What) -> Result<(), Failure> {
     let service: ServiceView = client.one(reference).await?;
     let request = pb::ListTasksRequest { service: service.service.id.to_string(), ..Default::default() };
     let mut tasks = client.tasks(request).await?;
     tasks.retain(|view| view.task.is_wanted() && view.task.status.state == TaskState::Running);
     if tasks.is_empty() {
-        return Err(Failure::new("E0420", format!("no container of {reference} runs")).fix(format!("cluster service ps {reference}")));
+        return Err(Failure::new("E0420", format!("service {reference} has no running containers")).fix(format!("check its tasks: cluster service ps {reference}")));
     }
     let width = tasks.iter().map(|view| view.name().len()).max().unwrap_or_default();
     let calls = tasks.iter().map(|view| one(client, view, wanted.clone(), width));
@@ -28,7 +28,8 @@ pub(super) async fn run(client: &Client, reference: &str, wanted: What) -> Resul
     if highest == 0 { Ok(()) } else { Err(Failure::of_program(highest)) }
 }
 
-/// Runs it in one container. What cannot be run counts as docker's 126, and the others go on.
+/// Runs the command in one container. If it cannot be run, returns exit code 126, as Docker does,
+/// so that the other containers are not affected.
 async fn one(client: &Client, view: &TaskView, wanted: What, width: usize) -> Result<u8, Failure> {
     let name = view.name();
     let mut call = match Call::open(client, &view.task.id.to_string(), wanted).await {
@@ -63,7 +64,7 @@ fn refused(name: &str, failure: &Failure) -> u8 {
     126
 }
 
-/// Puts lines together from pieces.
+/// Reassembles lines from chunks of output.
 #[derive(Default)]
 struct Lines(Vec<u8>);
 
@@ -78,7 +79,7 @@ impl Lines {
         Ok(())
     }
 
-    /// The last line may lack its end.
+    /// Prints the last line if it had no trailing newline.
     fn end(self, print: impl Fn(&[u8]) -> Result<(), Failure>) -> Result<(), Failure> {
         if self.0.is_empty() { Ok(()) } else { print(&self.0) }
     }

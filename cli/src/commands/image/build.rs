@@ -1,4 +1,4 @@
-//! `cluster image build DIR`: has the daemon of this host build an image from a folder.
+//! `cluster image build`: builds an image from a directory, on the local daemon or on another node.
 
 mod context;
 mod secret;
@@ -21,80 +21,93 @@ use super::publish;
 use crate::print;
 pub(crate) use show::{Progress, Show};
 
-/// Messages that may wait for the daemon.
+/// The number of messages that can be queued for the daemon.
 const WAITING: usize = 4;
 
-/// The time that everything in an image is to have.
+/// The environment variable that sets the timestamps in an image.
 const EPOCH: &str = "SOURCE_DATE_EPOCH";
 
-/// Flags of `image build`.
+/// Arguments of `cluster image build`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Build the current directory
+  cluster image build -t web:2 .
+
+  # Build one stage, with a build argument
+  cluster image build --target test --build-arg VERSION=2 .
+
+  # Build on another node
+  cluster image build --node worker1 -t web:2 .")]
 pub(crate) struct Build {
-    /// The folder with the Dockerfile and the files that it copies. With -, standard input is a Dockerfile, or a tar of such a folder
+    /// Build context directory, or - to read a Dockerfile or a tar archive of the context from
+    /// standard input
     #[arg(value_name = "DIR|-", default_value = ".")]
     folder: PathBuf,
-    /// Name for the image
+    /// Name and optional tag for the image
     #[arg(short, long = "tag", value_name = "NAME[:TAG]")]
     tags: Vec<String>,
-    /// The Dockerfile; DIR/Dockerfile when absent
+    /// Path to the Dockerfile [default: DIR/Dockerfile]
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Build this stage, and not the last one
+    /// Stage to build [default: the last stage]
     #[arg(long, value_name = "STAGE")]
     target: Option<String>,
-    /// Set an argument of the Dockerfile. Without a value, that of the environment
+    /// Set a build argument; NAME alone copies the value from the environment
     #[arg(long = "build-arg", value_name = "NAME[=VALUE]")]
     arguments: Vec<String>,
-    /// Give a secret to commands that ask for it with RUN --mount=type=secret; it is in no image
+    /// Expose a secret to RUN --mount=type=secret; it is not stored in the image
     #[arg(long = "secret", value_name = "id=NAME,src=FILE|env=NAME", value_parser = secret::Given::parse)]
     secrets: Vec<secret::Given>,
-    /// What commands reach: default and host are what this host does, none is nothing
-    #[arg(long, value_name = "default|host|none", default_value = "default")]
+    /// Network mode for RUN instructions: default and host use the host's network, none disables
+    /// networking
+    #[arg(long, value_name = "MODE", default_value = "default")]
     network: String,
-    /// Build on another host of the cluster, with its processors and what it kept of earlier builds: a host name or an id. What changed of the files is sent there
+    /// Build on another node, by hostname or ID, using its CPUs and build cache. Only changed files
+    /// are uploaded
     #[arg(long, value_name = "NODE", conflicts_with = "platform")]
     node: Option<String>,
-    /// Run every step, also those that were done before
+    /// Do not use the build cache
     #[arg(long)]
     no_cache: bool,
-    /// Fetch the images that it is made from anew
+    /// Always pull the base images
     #[arg(long)]
     pull: bool,
-    /// The platform to build for: that of this host, for commands run here
+    /// Target platform; must match this host, because cross-platform builds are not supported
     #[arg(long, value_name = "PLATFORM")]
     platform: Option<String>,
-    /// Most memory for its commands together, such as 512M
+    /// Total memory limit for RUN instructions, such as 512M
     #[arg(short, long, value_name = "BYTES", value_parser = value::bytes)]
     memory: Option<u64>,
-    /// Most CPUs for its commands together, such as .5
+    /// Total CPU limit for RUN instructions, such as 0.5
     #[arg(long, value_name = "CPUS", value_parser = value::cpus)]
     cpus: Option<u64>,
-    /// Give the image a label
+    /// Set a label on the image
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = value::pair)]
     labels: Vec<(String, String)>,
-    /// Write the image's id to a file
+    /// Write the image ID to a file
     #[arg(long, value_name = "FILE")]
     iidfile: Option<PathBuf>,
-    /// How progress is shown; auto is tty on a terminal, else plain
-    #[arg(long, value_enum, default_value_t, value_name = "HOW")]
+    /// Type of progress output
+    #[arg(long, value_enum, default_value_t, value_name = "TYPE")]
     progress: Progress,
-    /// Print the image's id alone
+    /// Suppress the build output and print only the image ID
     #[arg(short, long)]
     quiet: bool,
 }
 
-/// What is to be built, and where its files are.
+/// A build request and the local paths of its files.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Plan {
     pub(crate) folder: PathBuf,
-    /// The Dockerfile: beside it may be a `.dockerignore` of its own.
+    /// The path of the Dockerfile, which may have its own `.dockerignore` next to it.
     pub(crate) file: PathBuf,
-    /// All but what stands in these files.
+    /// The request, without the contents of these files.
     pub(crate) order: pb::BuildOrder,
 }
 
 impl Build {
-    /// Builds it. The id of the image is the only output.
+    /// Builds the image and prints its ID to stdout.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let input = if self.folder.as_os_str() == "-" { Some(stdin::folder()?) } else { None };
         let folder = input.as_ref().map_or(self.folder.as_path(), |folder| folder.path());
@@ -120,7 +133,7 @@ impl Build {
             }
         };
         if let Some(file) = &self.iidfile {
-            std::fs::write(file, &image.id).map_err(|error| Failure::usage(format!("{} cannot be written: {error}", file.display())))?;
+            std::fs::write(file, &image.id).map_err(|error| Failure::usage(format!("cannot write {}: {error}", file.display())))?;
         }
         show.image(&image)
     }
@@ -146,10 +159,11 @@ impl Build {
     }
 }
 
-/// Has the daemon build an image, sends it the files when it asks for them, and shows what happens.
+/// Runs a build on a daemon, uploads the context when the daemon requests it, and displays the
+/// progress.
 pub(crate) async fn build(mut daemon: LocalClient<Connection>, plan: Plan, show: &mut Show) -> Result<pb::Image, Failure> {
     let Plan { folder, file, mut order } = plan;
-    // The same files then give the same digest, as with docker's builder.
+    // With a fixed timestamp, the same files produce the same digest, as in BuildKit.
     if let Ok(time) = std::env::var(EPOCH) {
         order.arguments.entry(EPOCH.to_owned()).or_insert(time);
     }
@@ -171,7 +185,7 @@ pub(crate) async fn build(mut daemon: LocalClient<Connection>, plan: Plan, show:
                 }
             },
         };
-        let Some(message) = message else { return Err(Failure::new("E0503", "the daemon ended the build without a result")) };
+        let Some(message) = message else { return Err(Failure::new("E0503", "the daemon closed the build stream without a result")) };
         if message.event() == pb::BuildEvent::Kept {
             kept.get_or_insert_with(Vec::new).extend(message.kept);
         } else if message.event() == pb::BuildEvent::Files {
@@ -185,22 +199,22 @@ pub(crate) async fn build(mut daemon: LocalClient<Connection>, plan: Plan, show:
     }
 }
 
-/// Commands run on this host, so an image is for its kind.
+/// Checks that `platform` matches this host, on which the RUN instructions execute.
 pub(crate) fn check_platform(platform: &str) -> Result<(), Failure> {
     let here = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
     if cluster_dockerfile::is_platform(platform, here) {
         return Ok(());
     }
-    let what = format!("an image for {platform} cannot be built here: this host is linux/{here}, and its commands would not run");
-    Err(Failure::usage(what).fix(format!("build it on a host that is {platform}")))
+    let what = format!("cannot build for {platform} on this linux/{here} host: cross-platform builds are not supported");
+    Err(Failure::usage(what).fix(format!("build the image on a {platform} host")))
 }
 
 fn unreadable(path: &Path, error: &std::io::Error) -> Failure {
-    Failure::usage(format!("{} cannot be read: {error}", path.display())).fix("name the Dockerfile: cluster image build -f FILE DIR")
+    Failure::usage(format!("cannot read {}: {error}", path.display())).fix("specify the Dockerfile: cluster image build -f FILE DIR")
 }
 
 impl Show {
-    /// The last thing that is shown.
+    /// Clears the progress display and prints the image ID.
     fn image(&self, image: &pb::Image) -> Result<(), Failure> {
         self.close();
         match self.is_json() {

@@ -1,4 +1,4 @@
-//! `cluster image history`: what was done to make an image, the last step first.
+//! `cluster image history`: lists the steps that built an image, newest first.
 
 use clap::Args;
 use cluster_api::pb;
@@ -10,10 +10,10 @@ use crate::render::age;
 use crate::render::output::ListFlags;
 use crate::render::row::StepRow;
 
-/// Flags of `image history`.
+/// Arguments of `cluster image history`.
 #[derive(Debug, Args)]
 pub(crate) struct History {
-    /// The image: a name or an id
+    /// Image name or ID
     #[arg(value_name = "IMAGE")]
     reference: String,
     #[command(flatten)]
@@ -21,19 +21,20 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// Prints its steps.
+    /// Prints the history.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let found = answer(client.local()?.inspect_image(pb::InspectImageRequest { reference: self.reference })).await?;
         self.list.show(&steps(&found, age::now()))
     }
 }
 
-/// The newest step has the image's id. A step without a layer has no files.
+/// Returns one row per history entry. Only the newest has the image ID, and entries without a layer
+/// have size 0.
 fn steps(found: &pb::InspectImageResponse, now: Timestamp) -> Vec<StepRow> {
     let config: Value = serde_json::from_slice(&found.config).unwrap_or_default();
     let mut sizes = found.layers.iter().rev();
     let mut steps = Vec::new();
-    // From the end: an image may say nothing of what it began with.
+    // Match entries to layers from the end, because the history may omit the base layers.
     for step in config["history"].as_array().into_iter().flatten().rev() {
         let size = if step["empty_layer"] == true { 0 } else { sizes.next().copied().unwrap_or_default() };
         steps.push(StepRow::new(step, size, now));

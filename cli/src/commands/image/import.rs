@@ -1,4 +1,4 @@
-//! `cluster image import FILE`: sends an archive to the daemon in pieces.
+//! `cluster image import`: streams an image archive to the daemon.
 
 use std::io::IsTerminal;
 use std::path::PathBuf;
@@ -14,35 +14,43 @@ use crate::print;
 use crate::render::age;
 use crate::render::row::ImageRow;
 
-/// Bytes of one message.
+/// The size of one chunk.
 const PIECE: usize = 512 << 10;
 
-/// Flags of `image import`.
+/// Arguments of `cluster image import`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Load an archive
+  cluster image import web.tar
+
+  # Copy an image from Docker
+  docker save web:2 | cluster image import")]
 pub(crate) struct Import {
-    /// The archive; standard input when absent or -
+    /// Archive to load, or - for standard input [default: standard input]
     #[arg(value_name = "FILE|-")]
     file: Option<PathBuf>,
-    // Docker's way to name it.
+    /// Archive to load, as in `docker load --input`
     #[arg(short, long, value_name = "FILE", hide = true, conflicts_with = "file")]
     input: Option<PathBuf>,
-    /// Name for the image, where the archive has none or another is wanted
+    /// Name for the image, instead of the name in the archive
     #[arg(long, value_name = "NAME[:TAG]")]
     name: Option<String>,
 }
 
 impl Import {
-    /// Sends it; prints the names of what was imported.
+    /// Uploads the archive and prints the names of the imported images.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let archive = self.open().await?;
         let (sender, pieces) = mpsc::channel(2);
         let name = self.name.unwrap_or_default();
         let mut local = client.local()?;
         let call = local.import_image(ReceiverStream::new(pieces));
-        // When the daemon refuses the archive early, its words count and not that the rest could not be sent.
+        // If the daemon rejects the archive early, report its error and not the failure to send the
+        // rest.
         let (read, answer) = tokio::join!(send(archive, name, sender), call);
         let answer = answer.map_err(Failure::from);
-        read.map_err(|error| Failure::new("E0601", format!("the archive cannot be read: {error}")))?;
+        read.map_err(|error| Failure::new("E0601", format!("cannot read the archive: {error}")))?;
         for row in ImageRow::rows(answer?.into_inner().images, age::now()) {
             print::data(&format!("{}\n", row.name()))?;
         }
@@ -53,17 +61,17 @@ impl Import {
         let path = self.file.as_ref().or(self.input.as_ref());
         let Some(path) = path.filter(|path| path.as_os_str() != "-") else {
             if path.is_none() && std::io::stdin().is_terminal() {
-                return Err(Failure::usage("there is no archive").fix("name it: cluster image load FILE     or: cluster image load <FILE"));
+                return Err(Failure::usage("no archive was specified").fix("run `cluster image load FILE`, or pipe an archive to standard input"));
             }
             return Ok(Box::new(tokio::io::stdin()));
         };
         let file = tokio::fs::File::open(path).await;
-        let file = file.map_err(|error| Failure::usage(format!("{} cannot be read: {error}", path.display())))?;
+        let file = file.map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))?;
         Ok(Box::new(file))
     }
 }
 
-/// Reads to the end; stops without a word when the daemon stopped listening.
+/// Sends the archive in chunks. Returns without an error if the daemon stops reading.
 async fn send(
     mut archive: Box<dyn AsyncRead + Send + Unpin>,
     mut name: String,

@@ -1,4 +1,4 @@
-//! `cluster image inspect`, in docker's words.
+//! `cluster image inspect`: prints image details in Docker's format.
 
 use clap::Args;
 use cluster_api::pb;
@@ -9,19 +9,20 @@ use serde_json::{Value, json};
 use crate::print;
 use crate::render::template::{Shape, shape};
 
-/// Flags of `image inspect`.
+/// Arguments of `cluster image inspect`.
 #[derive(Debug, Args)]
 pub(crate) struct Inspect {
-    /// Images: names or ids
+    /// Image names or IDs
     #[arg(required = true, value_name = "IMAGE")]
     images: Vec<String>,
-    /// An indented array, with json one object a line, or fields such as '{{.Config.Cmd}}'
+    /// Output format: json (one object per line) or a template such as '{{.Config.Cmd}}' [default:
+    /// indented JSON array]
     #[arg(short, long, value_parser = shape, default_value = "table", hide_default_value = true)]
     format: Shape,
 }
 
 impl Inspect {
-    /// Prints them all, or none.
+    /// Prints the details of all objects. Prints nothing if any lookup fails.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let mut images = Vec::with_capacity(self.images.len());
         for reference in self.images {
@@ -31,7 +32,7 @@ impl Inspect {
     }
 }
 
-/// The object that docker prints, as far as there is something to say.
+/// Returns the fields of `docker image inspect` that apply to the image.
 fn object(found: &pb::InspectImageResponse) -> Value {
     let config: Value = serde_json::from_slice(&found.config).unwrap_or_default();
     let image = found.image.clone().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! `cluster image ls`.
+//! `cluster image ls`: lists images.
 
 use clap::Args;
 use cluster_api::pb;
@@ -9,7 +9,7 @@ use crate::render::age;
 use crate::render::output::ListFlags;
 use crate::render::row::ImageRow;
 
-/// Flags of `image ls`.
+/// Arguments of `cluster image ls`.
 #[derive(Debug, Args)]
 pub(crate) struct Ls {
     #[command(flatten)]
@@ -17,7 +17,7 @@ pub(crate) struct Ls {
 }
 
 impl Ls {
-    /// Prints the images of this host and of the cluster by name.
+    /// Prints the images of this host and of the cluster, sorted by name.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let filters = self.list.filters(&["reference"])?;
         let (images, kept) = match client.local() {
@@ -28,7 +28,8 @@ impl Ls {
                 }
                 (found.images, found.kept)
             }
-            // From elsewhere there is the cluster alone.
+            // A client that is connected to a manager port has no local daemon, so list only the
+            // cluster images.
             Err(_) => (Vec::new(), client.showing().read(client.images().show_images(pb::ShowImagesRequest {})).await?.images),
         };
         let mut rows = ImageRow::merged(images, kept, age::now());

@@ -1,4 +1,4 @@
-//! `cluster image prune`, in docker's words.
+//! `cluster image prune`: removes unused images and prints the result in Docker's format.
 
 use clap::Args;
 use cluster_api::pb;
@@ -7,19 +7,19 @@ use cluster_types::bytes::print_bytes;
 
 use crate::{print, terminal};
 
-/// Flags of `image prune`.
+/// Arguments of `cluster image prune`.
 #[derive(Debug, Args)]
 pub(crate) struct Prune {
-    /// Also images that a tag names: what was imported does not come back by itself
+    /// Also remove unused images that have a tag. Imported images are not restored automatically
     #[arg(short, long)]
     all: bool,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(short, long)]
     force: bool,
 }
 
 impl Prune {
-    /// Asks who sits at a terminal, then removes and prints what went.
+    /// Asks for confirmation on a terminal, then prunes the images and prints the ones removed.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         if !self.force && terminal::is_input() && !self.confirmed(client)? {
             return Ok(());
@@ -33,10 +33,10 @@ impl Prune {
 
     fn confirmed(&self, client: &Client) -> Result<bool, Failure> {
         let which = if self.all {
-            "all images that no container of this host uses, and what builds have kept"
+            "all images that no container on this host uses, and the build cache"
         } else {
-            "the images that have no tag and no container, and what builds have kept"
+            "all untagged images that no container uses, and the build cache"
         };
-        terminal::agrees(client, &format!("This removes {which}. Go on?"))
+        terminal::agrees(client, &format!("This will remove {which}. Continue?"))
     }
 }

@@ -1,4 +1,4 @@
-//! `cluster image pull`: the daemon of this host fetches an image.
+//! `cluster image pull`: pulls an image to this host.
 
 use std::io::IsTerminal;
 
@@ -12,21 +12,21 @@ use indicatif::{ProgressBar, ProgressDrawTarget};
 use super::login::Login;
 use crate::print;
 
-/// Flags of `image pull`.
+/// Arguments of `cluster image pull`.
 #[derive(Debug, Args)]
 pub(crate) struct Pull {
-    /// Image, such as nginx:1.27 or registry.example/shop/web:2
+    /// Image to pull, such as nginx:1.27 or registry.example/shop/web:2
     #[arg(value_name = "IMAGE")]
     reference: String,
     #[command(flatten)]
     login: Login,
-    /// Show no progress
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
 }
 
 impl Pull {
-    /// Fetches it; prints its digest.
+    /// Pulls the image and prints its digest.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let request = pb::PullImageRequest { reference: self.reference.clone(), credentials: self.login.read()? };
         let mut messages = client.local()?.pull_image(request).await?.into_inner();
@@ -40,11 +40,11 @@ impl Pull {
             if let Some(image) = message.image {
                 bar.finish_and_clear();
                 if !self.quiet {
-                    print::words(&format!("ok  {} is here ({})", self.reference, print_bytes(image.size)));
+                    print::words(&format!("ok  pulled {} ({})", self.reference, print_bytes(image.size)));
                 }
                 return print::data(&format!("{}\n", image.digest));
             }
         }
-        Err(Failure::new("E0503", "the daemon ended the pull without a result").exit(Exit::Unavailable))
+        Err(Failure::new("E0503", "the daemon closed the pull stream without a result").exit(Exit::Unavailable))
     }
 }

@@ -1,4 +1,4 @@
-//! `cluster image push`: sends an image to the registry that its name says.
+//! `cluster image push`: pushes an image to the registry in its name.
 
 use std::io::IsTerminal;
 
@@ -13,35 +13,36 @@ use tonic::{Code, Streaming};
 use super::login::Login;
 use crate::print;
 
-/// Flags of `image push`.
+/// Arguments of `cluster image push`.
 #[derive(Debug, Args)]
 pub(crate) struct Push {
-    /// Image, such as registry.example/shop/web:2. One without a registry goes to the cluster's own
+    /// Image to push, such as registry.example/shop/web:2. A name without a registry is pushed to
+    /// the built-in registry
     #[arg(value_name = "IMAGE")]
     reference: String,
     #[command(flatten)]
     login: Login,
-    /// Print the digest alone
+    /// Print only the digest
     #[arg(short, long)]
     quiet: bool,
 }
 
 impl Push {
-    /// Sends it; prints its digest.
+    /// Pushes the image and prints its digest.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let request = pb::PushImageRequest { reference: self.reference.clone(), credentials: self.login.read()? };
         let digest = match client.local()?.stream_push_image(request.clone()).await {
-            // An older daemon reports no progress.
+            // Older daemons do not report progress.
             Err(status) if status.code() == Code::Unimplemented => outcome(client.local()?.push_image(request)).await?.digest,
             response => self.follow(response?.into_inner()).await?,
         };
         if !self.quiet {
-            print::words(&format!("ok  {} is there", self.reference));
+            print::words(&format!("ok  pushed {}", self.reference));
         }
         print::data(&format!("{digest}\n"))
     }
 
-    /// Shows the progress on a terminal. Returns the digest that the image has in the registry.
+    /// Shows the progress on a terminal, and returns the image's digest in the registry.
     async fn follow(&self, mut messages: Streaming<pb::PushImageProgress>) -> Result<String, Failure> {
         let live = !self.quiet && std::io::stderr().is_terminal();
         let bar = ProgressBar::with_draw_target(None, if live { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() });
@@ -59,6 +60,6 @@ impl Push {
             let id: String = message.digest.trim_start_matches("sha256:").chars().take(12).collect();
             bar.set_message(format!("{verb} {id}: {} of {}", print_bytes(message.done), print_bytes(message.total)));
         }
-        Err(Failure::new("E0503", "the daemon ended the push without a result").exit(Exit::Unavailable))
+        Err(Failure::new("E0503", "the daemon closed the push stream without a result").exit(Exit::Unavailable))
     }
 }

@@ -1,4 +1,4 @@
-//! `cluster image rm`.
+//! `cluster image rm`: removes images.
 
 use clap::Args;
 use cluster_api::pb;
@@ -7,16 +7,16 @@ use cluster_client::{Client, Failure, outcome};
 use crate::commands::each::Each;
 use crate::print;
 
-/// Flags of `image rm`.
+/// Arguments of `cluster image rm`.
 #[derive(Debug, Args)]
 pub(crate) struct Rm {
-    /// Images: names or ids
+    /// Image names or IDs
     #[arg(required = true, value_name = "IMAGE")]
     images: Vec<String>,
 }
 
 impl Rm {
-    /// Removes one after the other; prints what went.
+    /// Removes each image in turn and prints the removed names.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let mut each = Each::default();
         for reference in self.images {

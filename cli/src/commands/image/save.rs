@@ -1,4 +1,4 @@
-//! `cluster image save`: writes images into an archive that docker and others can load.
+//! `cluster image save`: writes images to an archive that Docker and other tools can load.
 
 use std::io::{self, IsTerminal as _, Write};
 use std::path::PathBuf;
@@ -8,27 +8,27 @@ use cluster_api::pb;
 use cluster_client::{Client, Failure};
 use futures::StreamExt as _;
 
-/// Flags of `image save`.
+/// Arguments of `cluster image save`.
 #[derive(Debug, Args)]
 pub(crate) struct Save {
-    /// Images: names or ids
+    /// Image names or IDs
     #[arg(required = true, value_name = "IMAGE")]
     references: Vec<String>,
-    /// The file; standard output when absent
+    /// Write to a file instead of standard output
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
 
 impl Save {
-    /// Writes them. A file appears only when it is whole.
+    /// Writes the archive. An output file appears only once it is complete.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         if self.output.is_none() && io::stdout().is_terminal() {
-            return Err(Failure::usage("an archive is nothing for a terminal").fix("name a file: cluster image save -o FILE IMAGE"));
+            return Err(Failure::usage("refusing to write a tar archive to a terminal").fix("write it to a file: cluster image save -o FILE IMAGE"));
         }
         let pieces = client.local()?.save_images(pb::SaveImagesRequest { references: self.references }).await?.into_inner();
         let Some(file) = self.output else { return copy(pieces, io::stdout().lock()).await };
         let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or_else(|| ".".as_ref());
-        let unwritable = |error: io::Error| Failure::usage(format!("{} cannot be written: {error}", file.display()));
+        let unwritable = |error: io::Error| Failure::usage(format!("cannot write {}: {error}", file.display()));
         let mut written = tempfile::NamedTempFile::new_in(folder).map_err(unwritable)?;
         copy(pieces, written.as_file_mut()).await?;
         written.persist(&file).map(drop).map_err(|error| unwritable(error.error))

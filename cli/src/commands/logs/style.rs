@@ -1,4 +1,4 @@
-//! How a line of a log looks: when it was written, by which task, and its text.
+//! Formats log lines with their timestamp and task prefix.
 
 use std::io::{IsTerminal, Write};
 
@@ -8,22 +8,22 @@ use cluster_client::Failure;
 use crate::print;
 use crate::render::plain::plain;
 
-/// What stands in front of a line.
+/// Options for the prefix of each line.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Style {
     pub(super) timestamps: bool,
     pub(super) raw: bool,
-    /// Whether tasks that share a name are told apart by their ids.
+    /// Whether to add IDs to distinguish tasks that have the same name.
     pub(super) ids: bool,
     pub(super) no_trunc: bool,
 }
 
-/// The task whose line goes on in its next piece.
+/// The task whose last line is incomplete and continues in its next chunk, if any.
 #[derive(Debug, Default)]
 pub(super) struct Open(Option<String>);
 
 impl Style {
-    /// Writes a line to where its container wrote it.
+    /// Writes a line to stdout or stderr, matching the container's stream.
     pub(super) fn write(self, line: &pb::LogLine, open: &mut Open) -> Result<(), Failure> {
         if line.stderr {
             let mut stderr = std::io::stderr().lock();
@@ -36,7 +36,8 @@ impl Style {
         }
     }
 
-    /// The bytes of a line. The rest of a line that came in pieces has nothing in front; another task's line ends it.
+    /// Formats a line. The continuation of a partial line gets no prefix. A line from another task
+    /// terminates the partial line.
     fn bytes(self, line: &pb::LogLine, open: &mut Open, terminal: bool) -> Vec<u8> {
         let mut bytes = match open.0.take() {
             Some(task) if task == line.task => Vec::new(),
@@ -45,7 +46,7 @@ impl Style {
         };
         open.0 = line.partial.then(|| line.task.clone());
         if terminal {
-            // The line of a container with a terminal ends with the two characters that a terminal wants.
+            // Containers with a TTY end their lines with CRLF.
             let text = line.text.strip_suffix(b"\r").unwrap_or(&line.text);
             bytes.extend_from_slice(plain(&String::from_utf8_lossy(text)).as_bytes());
         } else {
@@ -66,7 +67,7 @@ impl Style {
     }
 }
 
-/// RFC 3339 with all nine digits, so that the lines stay in columns.
+/// Formats a timestamp as RFC 3339 with nine fractional digits, so that lines stay aligned.
 fn moment(at_ns: u64) -> String {
     let moment = jiff::Timestamp::from_nanosecond(i128::from(at_ns)).unwrap_or_default();
     format!("{moment:.9}")

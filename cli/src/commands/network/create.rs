@@ -1,4 +1,4 @@
-//! `cluster network create`.
+//! `cluster network create`: creates an overlay network.
 
 use clap::Args;
 use cluster_api::pb;
@@ -9,47 +9,55 @@ use cluster_types::{NetworkSpec, Subnet};
 use crate::print;
 use crate::spec::refused::{OfNetworks, Refused};
 
-/// Flags of `network create`.
+/// Arguments of `cluster network create`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Create a network
+  cluster network create frontend
+
+  # Create a network without external access, with a fixed subnet
+  cluster network create --internal --subnet 10.210.0.0/20 backend")]
 pub(crate) struct Create {
-    /// Name of the network: a-z, 0-9 and -
+    /// Name of the network; may contain a-z, 0-9, - and _
     #[arg(value_name = "NETWORK")]
     name: String,
-    /// How containers are connected: overlay, which spans all nodes, is the only one
+    /// Network driver; only overlay, which spans all nodes, is supported
     #[arg(short, long, value_name = "DRIVER", value_parser = driver, default_value = "overlay")]
     driver: String,
-    /// Its addresses, such as 10.210.0.0/20; chosen from the cluster's pool when absent
+    /// Subnet in CIDR notation, such as 10.210.0.0/20 [default: allocated from the cluster's
+    /// address pool]
     #[arg(long, value_name = "SUBNET")]
     subnet: Option<Subnet>,
-    /// Lets containers take part that belong to no service
+    /// Allow standalone containers to attach to the network
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     attachable: Option<bool>,
-    /// Has no way out of the network, and no published ports
+    /// Block external access from the network, and disallow published ports
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     internal: Option<bool>,
-    /// Label of the network
+    /// Set a label on the network
     #[arg(long, value_name = "KEY=VALUE", value_parser = value::pair)]
     label: Vec<(String, String)>,
     #[command(flatten)]
     refused: Refused<OfNetworks>,
 }
 
-/// `--driver`.
+/// Parses `--driver`.
 fn driver(text: &str) -> Result<String, String> {
     match text {
         "overlay" => Ok(text.to_owned()),
         "bridge" | "host" | "ipvlan" | "macvlan" | "none" => Err(format!("the driver `{text}` is not supported: use overlay")),
-        other => Err(format!("`{other}` is no driver of networks: use overlay")),
+        other => Err(format!("unknown network driver `{other}`: use overlay")),
     }
 }
 
 impl Create {
-    /// Fails when a flag was given that is not honoured yet.
+    /// Returns an error if an unsupported flag was given.
     pub(super) fn check(&self) -> Result<(), Failure> {
         self.refused.check()
     }
 
-    /// Creates it and prints its id.
+    /// Creates the network and prints its ID.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let spec = NetworkSpec {
             name: self.name,
@@ -92,7 +100,7 @@ mod tests {
         );
         for (line, why) in [
             (&["--driver", "bridge", "back"][..], "the driver `bridge` is not supported: use overlay"),
-            (&["-d", "overly", "back"], "`overly` is no driver of networks"),
+            (&["-d", "overly", "back"], "unknown network driver `overly`"),
             (&["--gateway", "10.0.0.1", "back"], "--gateway: a gateway of one's own choice is not supported yet"),
             (&["--ipv6", "back"], "--ipv6: IPv6 in networks is not supported yet"),
             (&["-o", "encrypted", "back"], "--opt: options of networks, such as encrypted, are not supported yet"),

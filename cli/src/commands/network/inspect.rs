@@ -1,4 +1,4 @@
-//! `cluster network inspect`.
+//! `cluster network inspect`: prints the details of networks.
 
 use clap::Args;
 use cluster_client::{Client, Failure, NetworkView, NodeView};
@@ -6,19 +6,20 @@ use cluster_client::{Client, Failure, NetworkView, NodeView};
 use crate::print;
 use crate::render::template::{Shape, shape};
 
-/// Flags of `network inspect`.
+/// Arguments of `cluster network inspect`.
 #[derive(Debug, Args)]
 pub(crate) struct Inspect {
-    /// Networks: names or ids
+    /// Network names or IDs
     #[arg(required = true, value_name = "NETWORK")]
     networks: Vec<String>,
-    /// An indented array, with json one object a line, or fields such as '{{.Spec.Name}}'
+    /// Output format: json (one object per line) or a template such as '{{.Spec.Name}}' [default:
+    /// indented JSON array]
     #[arg(short, long, value_parser = shape, default_value = "table", hide_default_value = true)]
     format: Shape,
 }
 
 impl Inspect {
-    /// Prints them all, or none.
+    /// Prints the details of all objects. Prints nothing if any lookup fails.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let client = &client.showing();
         let mut networks = Vec::with_capacity(self.networks.len());

@@ -1,4 +1,4 @@
-//! `cluster network ls`.
+//! `cluster network ls`: lists networks.
 
 use clap::Args;
 use cluster_client::{Client, Failure, NETWORK_DRIVER, NETWORK_SCOPE, NetworkView};
@@ -6,18 +6,18 @@ use cluster_client::{Client, Failure, NETWORK_DRIVER, NETWORK_SCOPE, NetworkView
 use crate::commands::service::ls::labelled;
 use crate::render::output::ListFlags;
 
-/// Flags of `network ls`.
+/// Arguments of `cluster network ls`.
 #[derive(Debug, Args)]
 pub(crate) struct Ls {
     #[command(flatten)]
     list: ListFlags,
 }
 
-/// The filters that it knows.
+/// The supported `--filter` keys.
 const FILTERS: &[&str] = &["driver", "id", "label", "name", "scope"];
 
 impl Ls {
-    /// Prints the networks by name.
+    /// Prints the networks, sorted by name.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let client = &client.showing();
         let filters = self.list.filters(FILTERS)?;
@@ -28,7 +28,7 @@ impl Ls {
     }
 }
 
-/// As docker, a part of a network's name is enough.
+/// Returns true if a network matches a filter. As in Docker, `name` matches any substring.
 fn matches(view: &NetworkView, key: &str, value: &str) -> bool {
     match key {
         "driver" => value == NETWORK_DRIVER,

@@ -1,4 +1,4 @@
-//! `cluster network rm`.
+//! `cluster network rm`: removes networks.
 
 use clap::Args;
 use cluster_api::pb;
@@ -6,16 +6,17 @@ use cluster_client::{Client, Failure, NetworkView, answer, request_id};
 
 use crate::commands::each::remove_each;
 
-/// Flags of `network rm`.
+/// Arguments of `cluster network rm`.
 #[derive(Debug, Args)]
 pub(crate) struct Rm {
-    /// Networks: names or ids
+    /// Network names or IDs
     #[arg(required = true, value_name = "NETWORK")]
     networks: Vec<String>,
 }
 
 impl Rm {
-    /// Removes one after the other. Of one that is used the manager says by which services.
+    /// Removes each network in turn. If one is in use, the manager's error lists the services that
+    /// use it.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let remove = async |reference: String| {
             answer(client.control().remove_network(pb::RemoveNetworkRequest { reference, request_id: request_id() })).await.map(drop)

@@ -1,4 +1,5 @@
-//! `cluster node add`: machines become nodes of the cluster, over ssh. All are checked before any is changed.
+//! `cluster node add`: sets up remote hosts over ssh and joins them to the cluster. Every host is
+//! checked before any is changed.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -17,24 +18,35 @@ use crate::render::paint::Paint;
 use crate::render::plain::plain;
 use crate::setup::{Access, Ask, Machine, Machines, Part, Standing};
 
-/// How long a new node may take to be ready.
+/// The timeout for a new node to become ready.
 const READY: Duration = Duration::from_secs(300);
-/// How often it is looked.
+/// The interval between readiness checks.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Flags of `node add`.
+/// Arguments of `cluster node add`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Add two workers
+  cluster node add root@10.0.0.4 root@10.0.0.5
+
+  # Add two managers
+  cluster node add --manager root@10.0.0.2 root@10.0.0.3
+
+  # Add a labeled worker, using a specific ssh key
+  cluster node add -i ~/.ssh/prod --label zone=b root@10.0.0.6")]
 pub(crate) struct Add {
-    /// Machines with Linux and an ssh server, each as USER@HOST[:PORT]
+    /// Linux hosts to add over ssh, each as USER@HOST[:PORT]
     #[arg(required = true, value_name = "USER@HOST")]
     machines: Vec<Destination>,
-    /// Make them managers
+    /// Add the hosts as managers instead of workers
     #[arg(long)]
     manager: bool,
-    /// Set a label on each of them
+    /// Set a label on each new node
     #[arg(long, value_name = "KEY=VALUE", value_parser = value::pair)]
     label: Vec<(String, String)>,
-    /// Address or interface at which other nodes reach the machine; with several machines, an interface [default: the HOST of USER@HOST]
+    /// Address or interface at which other nodes reach the host; must be an interface when adding
+    /// several hosts [default: the HOST of USER@HOST]
     #[arg(long, value_name = "ADDRESS|INTERFACE")]
     advertise_addr: Option<String>,
     #[command(flatten)]
@@ -42,14 +54,15 @@ pub(crate) struct Add {
 }
 
 impl Add {
-    /// Adds them; prints the ids of the nodes.
+    /// Adds the hosts and prints their node IDs.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let part = self.part(client).await?;
         let machines = Machines::reach(&self.machines, &self.access).await?;
         let ready = machines.check(&part).await?;
         let (members, new): (Vec<_>, Vec<_>) = ready.into_iter().partition(|machine| machine.is_member);
         let mut added = join_all(new.into_iter().map(|machine| self.add(client, &part, machine))).await;
-        // Their daemons may have to be started again, and managers must not be gone together.
+        // Handle existing members one at a time. Their daemons may need a restart, and managers
+        // must not be down at the same time.
         for machine in members {
             added.push(self.add(client, &part, machine).await);
         }
@@ -62,23 +75,24 @@ impl Add {
         each.end()
     }
 
-    /// What they are to be.
+    /// Fetches the join token and the other parameters that the hosts need to join.
     async fn part(&self, client: &Client) -> Result<Part, Failure> {
         let advertise = self.advertise_addr.clone().unwrap_or_default();
         if self.machines.len() > 1 && (advertise.parse::<IpAddr>().is_ok() || advertise.parse::<SocketAddr>().is_ok()) {
-            let failure = Failure::usage(format!("{} machines cannot all have the address {advertise}", self.machines.len()));
-            return Err(failure.fix("name an interface, such as --advertise-addr eth1, or add the machines one at a time"));
+            let failure = Failure::usage(format!("{} hosts cannot share the address {advertise}", self.machines.len()));
+            return Err(failure.fix("specify an interface, such as --advertise-addr eth1, or add the hosts one at a time"));
         }
         let role = if self.manager { pb::Role::ManagerNode } else { pb::Role::WorkerNode };
         let request = pb::GetJoinTokenRequest { role: role.into(), ..Default::default() };
         let found = answer(client.control().get_join_token(request)).await?;
         let cluster = client.read(client.control().get_cluster(pb::GetClusterRequest {})).await?;
         let data_port = cluster.network.unwrap_or_default().data_port;
-        let address = found.addresses.into_iter().next().ok_or_else(|| Failure::new("E0501", "no manager says its address"))?;
+        let address = found.addresses.into_iter().next().ok_or_else(|| Failure::new("E0501", "no manager has reported its address"))?;
         Ok(Part::Further { cluster: cluster.id, token: found.token, address, advertise, data_port })
     }
 
-    /// One machine, from its check to a ready node. Without a word to keep it, it undoes all itself.
+    /// Joins one checked host and waits until it is ready. The host rolls back its changes unless
+    /// it receives the final confirmation.
     async fn add(&self, client: &Client, part: &Part, mut machine: Machine) -> Result<String, Failure> {
         let begun = Instant::now();
         let added = async {
@@ -90,7 +104,7 @@ impl Add {
         match added.await {
             Ok((standing, is_changed)) => {
                 let role = if self.manager { "a manager" } else { "a node" };
-                let how = if standing.was_member && !is_changed { "was already" } else { "is now" };
+                let how = if standing.was_member && !is_changed { "is already" } else { "is now" };
                 let line = format!("{} {how} {role} of the cluster ({})", standing.hostname, took(begun.elapsed()));
                 print::raw_words(&format!("{}  {}", Paint::stderr().good("ok"), plain(&line)));
                 Ok(standing.node)
@@ -99,7 +113,8 @@ impl Add {
         }
     }
 
-    /// Gives it its role and labels, and waits until the managers find it ready. Whether it had to be changed.
+    /// Applies the role and labels, then waits until the node is ready. Returns true if the node
+    /// had to be updated.
     async fn settle(&self, client: &Client, standing: &Standing) -> Result<bool, Failure> {
         let spec = client.one::<NodeView>(&standing.node).await?.node.spec;
         let is_changed =
@@ -113,8 +128,8 @@ impl Add {
         let is_ready = |view: &NodeView| view.node.status.state == NodeState::Ready && (!self.manager || view.reachable);
         while !client.one::<NodeView>(&standing.node).await.is_ok_and(|view| is_ready(&view)) {
             if begun.elapsed() > READY {
-                let failure = Failure::new("E0504", format!("not ready within {}", took(READY))).exit(Exit::Timeout);
-                return Err(failure.fix("see why, on that host: cluster status     or: journalctl -u cluster"));
+                let failure = Failure::new("E0504", format!("the node did not become ready within {}", took(READY))).exit(Exit::Timeout);
+                return Err(failure.fix("on that host, check `cluster status` and `journalctl -u cluster`"));
             }
             tokio::time::sleep(LOOK).await;
         }

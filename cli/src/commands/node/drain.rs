@@ -1,4 +1,4 @@
-//! `cluster node drain`: moves the tasks of a node away, and shows how that goes.
+//! `cluster node drain`: moves all tasks off a node and shows the progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,36 +18,46 @@ use crate::watch::progress::Verdict;
 use crate::watch::screen::Screen;
 use crate::watch::{Changes, LOOK_AGAIN};
 
-/// How long the command waits when nothing says so.
+/// How long to wait if neither `--timeout` nor `--deadline` is given.
 const PATIENCE: Duration = Duration::from_secs(300);
-/// What is stopped at the deadline takes a moment to stop.
+/// Extra time to wait after the deadline, for the remaining tasks to stop.
 const STOPPING: Duration = Duration::from_secs(60);
 
-/// Flags of `node drain`.
+/// Arguments of `cluster node drain`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Drain a node for maintenance
+  cluster node drain worker1
+
+  # Stop any tasks that have not moved after ten minutes
+  cluster node drain --deadline 10m worker1
+
+  # Return the node to service afterwards
+  cluster node update --availability active worker1")]
 pub(crate) struct DrainNode {
-    /// Node: host name or id; `self` is this host
+    /// Node hostname or ID, or `self` for this node
     #[arg(value_name = "NODE")]
     node: String,
-    /// Most tasks of one service that move at the same time
+    /// Maximum number of tasks per service to move at the same time
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     max_unavailable: u64,
-    /// What has not moved after this time is stopped all the same
+    /// Stop any tasks that have not moved after this time
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     deadline: Option<Duration>,
-    /// Return at once instead of waiting
+    /// Exit immediately instead of waiting for the drain to finish
     #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", env = "CLUSTER_DETACH")]
     detach: Option<bool>,
-    /// Longest time to wait (0: no end) [default: 5m, or the deadline and a minute]
+    /// Maximum time to wait, or 0 for no limit [default: 5m, or --deadline plus 1m]
     #[arg(long, value_name = "DURATION", value_parser = value::duration, env = "CLUSTER_TIMEOUT")]
     timeout: Option<Duration>,
-    /// Show no progress
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
 }
 
 impl DrainNode {
-    /// Asks for it and waits until nothing is left there.
+    /// Starts the drain and waits until the node has no tasks left.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let node = super::resolve(client, &self.node).await?;
         let deadline = self.deadline.map(|after| age::now().plus(after).0);
@@ -66,8 +76,8 @@ impl DrainNode {
             end = self.follow(client, &node, &screen) => end,
             _ = tokio::signal::ctrl_c() => {
                 screen.close();
-                let failure = Failure::usage(format!("stopped watching {hostname}; the drain goes on")).exit(Exit::Interrupted);
-                Err(failure.fix(format!("see it: cluster node ps {hostname}")))
+                let failure = Failure::usage(format!("stopped waiting; the drain of {hostname} continues in the background")).exit(Exit::Interrupted);
+                Err(failure.fix(format!("check its progress: cluster node ps {hostname}")))
             }
         }
     }
@@ -105,7 +115,8 @@ impl DrainNode {
     }
 }
 
-/// The tasks of the services that have, or had, tasks on the node, and why some of them cannot move.
+/// Returns the tasks of all services that have or had tasks on the node, and the reason for each
+/// task that cannot move.
 async fn tasks(
     client: &Client,
     node: &NodeView,
@@ -117,7 +128,8 @@ async fn tasks(
     for service in services.iter() {
         match client.tasks(pb::ListTasksRequest { service: service.to_string(), ..Default::default() }).await {
             Ok(tasks) => all.extend(tasks),
-            // Removed meanwhile: what it had on the node is still listed by the node.
+            // The service was removed in the meantime. Its tasks still appear in the node's task
+            // list.
             Err(failure) if failure.exit == Exit::NotFound => {}
             Err(failure) => return Err(failure),
         }

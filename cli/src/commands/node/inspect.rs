@@ -1,4 +1,4 @@
-//! `cluster node inspect`.
+//! `cluster node inspect`: prints the details of nodes.
 
 use clap::Args;
 use cluster_client::{Client, Failure, NodeView};
@@ -7,22 +7,23 @@ use crate::print;
 use crate::render::template::{Shape, shape};
 use crate::render::{age, pretty};
 
-/// Flags of `node inspect`.
+/// Arguments of `cluster node inspect`.
 #[derive(Debug, Args)]
 pub(crate) struct Inspect {
-    /// Nodes: host names or ids; `self` is this host
+    /// Node hostnames or IDs, or `self` for this node
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
-    /// An indented array, with json one object a line, or fields such as '{{.Spec.Name}}'
+    /// Output format: json (one object per line) or a template such as '{{.Spec.Name}}' [default:
+    /// indented JSON array]
     #[arg(short, long, value_parser = shape, default_value = "table", hide_default_value = true)]
     format: Shape,
-    /// Lines for people
+    /// Print a human-readable summary instead of JSON
     #[arg(long, conflicts_with = "format")]
     pretty: bool,
 }
 
 impl Inspect {
-    /// Prints them all, or none.
+    /// Prints the details of all objects. Prints nothing if any lookup fails.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let client = &client.showing();
         let mut nodes = Vec::with_capacity(self.nodes.len());

@@ -1,4 +1,4 @@
-//! `cluster node ls`.
+//! `cluster node ls`: lists nodes.
 
 use clap::Args;
 use cluster_client::{Client, Failure, NodeView};
@@ -9,18 +9,18 @@ use crate::render::output::ListFlags;
 use crate::render::quorum;
 use crate::render::row::{node_availability, node_state};
 
-/// Flags of `node ls`.
+/// Arguments of `cluster node ls`.
 #[derive(Debug, Args)]
 pub(crate) struct Ls {
     #[command(flatten)]
     list: ListFlags,
 }
 
-/// The filters that it knows.
+/// The supported `--filter` keys.
 const FILTERS: &[&str] = &["id", "name", "label", "node.label", "role", "availability", "status"];
 
 impl Ls {
-    /// Prints the nodes by host name.
+    /// Prints the nodes, sorted by hostname.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let client = &client.showing();
         let filters = self.list.filters(FILTERS)?;
@@ -34,7 +34,7 @@ impl Ls {
             view.is_self = view.node.id.to_string() == own;
         }
         self.list.show(&nodes)?;
-        // After the table, where it is read.
+        // Print warnings after the table, where they are most likely to be seen.
         for warning in warning.into_iter().chain(fault_warnings(&nodes)) {
             print::words(&format!("warning: {warning}"));
         }
@@ -42,14 +42,15 @@ impl Ls {
     }
 }
 
-/// One line for each of the first nodes whose network fails.
+/// Returns a warning for each node with a network failure. Nodes beyond the first ten are only
+/// counted.
 pub(crate) fn fault_warnings(nodes: &[NodeView]) -> Vec<String> {
     const NAMED: usize = 10;
     let line = |view: &NodeView| Some(format!("{0}: {1}. For the fix, run: cluster doctor {0}", view.name(), view.node.network_fault()?));
     let mut lines: Vec<String> = nodes.iter().filter_map(line).collect();
     if lines.len() > NAMED {
         let rest = lines.split_off(NAMED).len();
-        lines.push(format!("more nodes with a failing network: {rest}"));
+        lines.push(format!("additional nodes with network failures: {rest}"));
     }
     lines
 }

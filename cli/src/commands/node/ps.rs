@@ -1,4 +1,4 @@
-//! `cluster node ps`.
+//! `cluster node ps`: lists the tasks on nodes.
 
 use clap::Args;
 use cluster_api::pb;
@@ -7,10 +7,10 @@ use cluster_client::{Client, Failure};
 use crate::commands::service::ps::print_tasks;
 use crate::render::output::ListFlags;
 
-/// Flags of `node ps`.
+/// Arguments of `cluster node ps`.
 #[derive(Debug, Args)]
 pub(crate) struct Ps {
-    /// Nodes: host names or ids; this host when absent
+    /// Node hostnames or IDs [default: this node]
     #[arg(value_name = "NODE")]
     nodes: Vec<String>,
     #[command(flatten)]
@@ -18,7 +18,7 @@ pub(crate) struct Ps {
 }
 
 impl Ps {
-    /// Prints the tasks of all of them.
+    /// Prints the tasks of the given nodes.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let client = &client.showing();
         let own = ["self".to_owned()];

@@ -1,4 +1,4 @@
-//! `cluster node rm`.
+//! `cluster node rm`: removes nodes from the cluster.
 
 use clap::Args;
 use cluster_api::pb;
@@ -6,19 +6,26 @@ use cluster_client::{Client, Failure, NodeView, answer, request_id};
 
 use crate::commands::each::remove_each;
 
-/// Flags of `node rm`.
+/// Arguments of `cluster node rm`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Remove a node that is down
+  cluster node rm worker1
+
+  # Remove a manager that will not come back
+  cluster node rm --force manager3")]
 pub(crate) struct Rm {
-    /// Nodes: host names or ids
+    /// Node hostnames or IDs
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
-    /// Remove it even if it is up or a manager
+    /// Remove a node even if it is still up or is a manager
     #[arg(short, long)]
     force: bool,
 }
 
 impl Rm {
-    /// Removes one after the other.
+    /// Removes each object in turn, continuing after failures.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let remove = async |reference: String| {
             answer(client.control().remove_node(pb::RemoveNodeRequest { reference, force: self.force, request_id: request_id() }))

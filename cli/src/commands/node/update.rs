@@ -1,4 +1,4 @@
-//! `cluster node update`, `promote` and `demote`.
+//! `cluster node update`, `promote` and `demote`: change a node's availability, labels or role.
 
 use clap::{Args, ValueEnum};
 use cluster_api::pb;
@@ -9,49 +9,56 @@ use crate::commands::each::Each;
 use crate::print;
 use crate::spec::gone::take_keys;
 
-/// Flags of `node update`.
+/// Arguments of `cluster node update`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Add a label for placement constraints
+  cluster node update --label-add disk=ssd worker1
+
+  # Stop scheduling new tasks on a node
+  cluster node update --availability pause worker1")]
 pub(crate) struct Update {
-    /// Node: host name or id
+    /// Node hostname or ID
     #[arg(value_name = "NODE")]
     node: String,
-    /// Whether it takes tasks
+    /// Availability of the node for scheduling
     #[arg(long, value_enum)]
     availability: Option<Availability>,
-    /// What it is in the cluster
+    /// Role of the node
     #[arg(long, value_enum)]
     role: Option<Role>,
-    /// Set a label
+    /// Add or update a label
     #[arg(long, value_name = "KEY=VALUE", value_parser = value::pair)]
     label_add: Vec<(String, String)>,
-    /// Take a label away
+    /// Remove a label
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
 }
 
-/// Flags of `node promote`.
+/// Arguments of `cluster node promote`.
 #[derive(Debug, Args)]
 pub(crate) struct Promote {
-    /// Nodes: host names or ids
+    /// Node hostnames or IDs
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
 }
 
-/// Flags of `node demote`.
+/// Arguments of `cluster node demote`.
 #[derive(Debug, Args)]
 pub(crate) struct Demote {
-    /// Nodes: host names or ids
+    /// Node hostnames or IDs
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Availability {
-    /// Takes new tasks
+    /// Accept new tasks
     Active,
-    /// Keeps its tasks, takes no new ones
+    /// Keep existing tasks, but accept no new ones
     Pause,
-    /// Its tasks move away
+    /// Move all tasks to other nodes
     Drain,
 }
 
@@ -59,16 +66,16 @@ enum Availability {
 enum Role {
     /// Runs containers
     Worker,
-    /// Also keeps the cluster's state
+    /// Runs containers and manages the cluster state
     Manager,
 }
 
 impl Update {
-    /// Sends the change; prints the node as it was named.
+    /// Updates the node and prints its name as the user gave it.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let nothing = self.availability.is_none() && self.role.is_none() && self.label_add.is_empty() && self.label_rm.is_empty();
         if nothing {
-            return Err(Failure::usage("nothing to change").fix("give --availability, --role, --label-add or --label-rm"));
+            return Err(Failure::usage("no changes were specified").fix("use --availability, --role, --label-add or --label-rm"));
         }
         self.check_labels(client).await?;
         let availability = self.availability.map(|availability| match availability {
@@ -93,7 +100,7 @@ impl Update {
 }
 
 impl Update {
-    /// A label that is not there cannot be taken away.
+    /// Returns an error if `--label-rm` names a label that the node does not have.
     async fn check_labels(&self, client: &Client) -> Result<(), Failure> {
         if self.label_rm.is_empty() {
             return Ok(());
@@ -103,14 +110,14 @@ impl Update {
 }
 
 impl Promote {
-    /// Promotes one after the other.
+    /// Promotes each node in turn.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         set_roles(client, &self.nodes, pb::Role::ManagerNode, "manager").await
     }
 }
 
 impl Demote {
-    /// Demotes one after the other.
+    /// Demotes each node in turn.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         set_roles(client, &self.nodes, pb::Role::WorkerNode, "worker").await
     }
@@ -121,7 +128,7 @@ async fn set_roles(client: &Client, nodes: &[String], role: pb::Role, word: &str
     for node in nodes {
         let request = pb::UpdateNodeRequest { role: Some(role.into()), ..Default::default() };
         if each.note(send(client, node, request).await).is_some() {
-            print::words(&format!("ok  {node} becomes a {word}"));
+            print::words(&format!("ok  {node} is becoming a {word}"));
         }
     }
     warn_even(client).await;
@@ -137,11 +144,12 @@ pub(super) async fn send(client: &Client, reference: &str, request: pb::UpdateNo
     }
 }
 
-/// An even number of managers survives no more losses than one manager less.
+/// Prints a note if the number of managers is even, because that tolerates no more failures than
+/// one manager fewer.
 async fn warn_even(client: &Client) {
     let Ok(nodes) = client.all::<NodeView>().await else { return };
     let managers = nodes.iter().filter(|view| view.node.is_manager()).count();
     if managers > 0 && managers.is_multiple_of(2) {
-        print::words(&format!("note: {managers} managers survive the loss of {}, no more than {} would", (managers - 1) / 2, managers - 1));
+        print::words(&format!("note: {managers} managers tolerate the loss of {}, the same as a cluster of {}; an odd number is recommended", (managers - 1) / 2, managers - 1));
     }
 }

@@ -1,4 +1,4 @@
-//! `cluster registry ls`: who the cluster is to registries outside.
+//! `cluster registry ls`: lists the cluster's logins to external registries.
 
 use clap::Args;
 use cluster_api::pb;
@@ -8,7 +8,7 @@ use cluster_types::Named;
 use crate::render::output::ListFlags;
 use crate::render::row::LoginRow;
 
-/// Flags of `registry ls`.
+/// Arguments of `cluster registry ls`.
 #[derive(Debug, Args)]
 pub(crate) struct Ls {
     #[command(flatten)]
@@ -16,7 +16,7 @@ pub(crate) struct Ls {
 }
 
 impl Ls {
-    /// Prints them by name. Nobody is told a password.
+    /// Prints the logins, sorted by registry. The managers never return passwords.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let filters = self.list.filters(&["name"])?;
         let client = &client.showing();

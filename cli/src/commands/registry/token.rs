@@ -1,4 +1,4 @@
-//! `cluster registry token`: an access token for `docker login`.
+//! `cluster registry token`: creates an access token to use as the password for `docker login`.
 
 use std::time::Duration;
 
@@ -8,28 +8,34 @@ use cluster_client::{Client, Failure, answer, request_id};
 
 use crate::print;
 
-/// Flags of `registry token`.
+/// Arguments of `cluster registry token`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Log Docker in to the built-in registry
+  cluster registry token | docker login -u me --password-stdin 10.0.0.1:4750")]
 pub(crate) struct Token {
-    /// Name of the token, for the history of what is done with it; one that says when it was made when absent
+    /// Name of the token, recorded with the changes that it makes [default: registry-TIMESTAMP]
     name: Option<String>,
-    /// It is good for pulling alone. Others may also change services
+    /// Create a read-only token that cannot push. By default, the token can push images and change
+    /// services
     #[arg(long)]
     read_only: bool,
-    /// For how long it is good, such as 12h or 90d; until `cluster token rm` when absent
+    /// Lifetime of the token, such as 12h or 90d [default: until removed with `cluster token rm`]
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
     ttl: Option<Duration>,
 }
 
 impl Token {
-    /// Makes it. Its text alone goes to standard output, for `docker login --password-stdin`.
+    /// Creates the token. Only the token is written to stdout, so it can be piped to
+    /// `docker login --password-stdin`.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let life_ms = self.ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
         let access = if self.read_only { pb::Access::Read } else { pb::Access::Deploy }.into();
         let name = self.name.unwrap_or_else(|| format!("registry-{}", jiff::Timestamp::now().as_second()));
         let request = pb::CreateTokenRequest { name, access, life_ms, request_id: request_id() };
         let made = answer(client.control().create_token(request)).await?;
-        print::words("This is the password. It is shown only now. The name does not matter: docker login -u me --password-stdin HOST:4750");
+        print::words("This password is shown only once. Use it with any username: docker login -u me --password-stdin HOST:4750");
         print::data(&format!("{}\n", made.text))
     }
 }

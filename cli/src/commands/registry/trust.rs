@@ -1,4 +1,5 @@
-//! `cluster registry trust`: the certificate that docker and others have to know before they believe a node.
+//! `cluster registry trust`: prints or installs the CA certificate that clients need to verify the
+//! built-in registry.
 
 use std::fs;
 use std::io;
@@ -10,26 +11,32 @@ use cluster_client::{Client, Failure};
 
 use crate::print;
 
-/// Where docker, podman and containerd look, a folder for each registry.
+/// The certificate directories of Docker, Podman and containerd. Each has one subdirectory per
+/// registry.
 const FOLDERS: [(&str, &str); 3] = [
     ("docker", "/etc/docker/certs.d"),
     ("podman, buildah and skopeo", "/etc/containers/certs.d"),
     ("containerd", "/etc/containerd/certs.d"),
 ];
 
-/// Flags of `registry trust`.
+/// Arguments of `cluster registry trust`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Make this host trust the registry of every node
+  sudo cluster registry trust --write")]
 pub(crate) struct Trust {
-    /// Registries, HOST:PORT as images will name them; those of all nodes when absent
+    /// Registry addresses, as they appear in image names [default: the addresses of all nodes]
     #[arg(value_name = "HOST:PORT")]
     registries: Vec<String>,
-    /// Write the files on this host; without it the certificate is printed, and where it belongs
+    /// Install the CA certificate on this host. By default, the certificate and its install paths
+    /// are only printed
     #[arg(long)]
     write: bool,
 }
 
 impl Trust {
-    /// Prints the certificate, or writes it where it belongs.
+    /// Prints the CA certificate, or installs it with `--write`.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let found = client.read(client.images().list_keepers(pb::ListKeepersRequest {})).await?;
         let registries =
@@ -40,14 +47,14 @@ impl Trust {
         for (who, folder) in FOLDERS {
             print::words(&format!("{who}: {folder}/HOST:PORT/ca.crt"));
         }
-        print::words(&format!("For the registries {}. To have it written: cluster registry trust --write", registries.join(", ")));
+        print::words(&format!("Save the certificate at these paths for each registry ({}), or run: cluster registry trust --write", registries.join(", ")));
         print::data(&found.root_pem)
     }
 }
 
 fn write(registry: &str, certificate: &str) -> Result<(), Failure> {
     if registry.is_empty() || registry.contains('/') || registry.starts_with('.') {
-        return Err(Failure::usage(format!("`{registry}` is no registry: HOST:PORT is expected")));
+        return Err(Failure::usage(format!("invalid registry `{registry}`: expected HOST:PORT")));
     }
     for (who, folder) in FOLDERS {
         let folder = PathBuf::from(folder).join(registry);
@@ -58,10 +65,10 @@ fn write(registry: &str, certificate: &str) -> Result<(), Failure> {
             written = written.and_then(|()| keep(&folder, "hosts.toml", &hosts));
         }
         written.map_err(|error| {
-            Failure::usage(format!("{} cannot be written: {error}", folder.display())).fix("as root: sudo cluster registry trust --write")
+            Failure::usage(format!("cannot write {}: {error}", folder.display())).fix("run it as root: sudo cluster registry trust --write")
         })?;
     }
-    print::words(&format!("ok  docker, podman and containerd of this host believe {registry}"));
+    print::words(&format!("ok  Docker, Podman and containerd on this host now trust {registry}"));
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! `cluster route ls`.
+//! `cluster route ls`: lists the routes of all services.
 
 use clap::Args;
 use cluster_client::{CertificateView, Client, Failure, Look, ServiceView};
@@ -7,18 +7,25 @@ use crate::live;
 use crate::render::output::ListFlags;
 use crate::render::row::RouteRow;
 
-/// Flags of `route ls`.
+/// Arguments of `cluster route ls`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Routes belong to services. Add one with `cluster service create --route` or \
+`cluster service update --route-add`.
+
+Examples:
+  # List the routes of one service
+  cluster route ls --filter service=web")]
 pub(crate) struct Ls {
     #[command(flatten)]
     list: ListFlags,
 }
 
-/// The filters that it knows.
+/// The supported `--filter` keys.
 const FILTERS: &[&str] = &["host", "service"];
 
 impl Ls {
-    /// Prints the routes by host and path.
+    /// Prints the routes, sorted by host and path.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let client = &client.showing();
         let filters = self.list.filters(FILTERS)?;

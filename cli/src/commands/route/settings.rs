@@ -1,4 +1,4 @@
-//! `cluster route define`, `forget` and `settings`.
+//! `cluster route define`, `forget` and `settings`: edit the cluster-wide routing settings.
 
 use clap::Args;
 use cluster_api::pb;
@@ -10,33 +10,47 @@ use cluster_types::route::addresses;
 use crate::print;
 use crate::render::table::table;
 
-/// Flags of `route define`.
+/// Arguments of `cluster route define`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Define an option set, then use it in a route
+  cluster route define office allow=10.0.0.0/8,compress
+  cluster service update --route-add https://admin.example.com,use=office admin")]
 pub(crate) struct Define {
-    /// The name; what has it already is replaced, for all routes at once
+    /// Name of the option set. An existing set with this name is replaced for all routes that use
+    /// it
     name: String,
-    /// As routes have them, such as allow=10.0.0.0/8,compress
+    /// Comma-separated route options, such as allow=10.0.0.0/8,compress
     #[arg(value_name = "OPTIONS")]
     chain: Chain,
 }
 
-/// Flags of `route forget`.
+/// Arguments of `cluster route forget`.
 #[derive(Debug, Args)]
 pub(crate) struct Forget {
-    /// The name
+    /// Name of the option set
     name: String,
 }
 
-/// Flags of `route settings`.
+/// Arguments of `cluster route settings`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Show the current settings
+  cluster route settings
+
+  # Run behind load balancers that use the PROXY protocol
+  cluster route settings --trust 192.0.2.0/24 --proxy-protocol")]
 pub(crate) struct Settings {
-    /// Balancers before the hosts, which are believed about who their client is: addresses and subnets, or none
+    /// Addresses and subnets of the load balancers that are trusted to report the client's address,
+    /// or none
     #[arg(long, value_name = "ADDRESSES", value_delimiter = ',')]
     trust: Option<Vec<String>>,
-    /// Whether they say that by the PROXY protocol, and not in headers
+    /// Read the client's address from the PROXY protocol instead of HTTP headers
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     proxy_protocol: Option<bool>,
-    /// What an entry point in labels means: NAME=http or NAME=https; NAME= forgets it
+    /// Map a Traefik entry point to a scheme: NAME=http or NAME=https. NAME= removes the mapping
     #[arg(long, value_name = "NAME=SCHEME", value_parser = value::pair)]
     entry_point: Vec<(String, String)>,
 }
@@ -53,7 +67,7 @@ impl Define {
 impl Forget {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let (mut routing, version) = get(client).await?;
-        let unknown = || Failure::usage(format!("nothing has the name `{}`", self.name)).fix("see all: cluster route settings");
+        let unknown = || Failure::usage(format!("option set `{}` not found", self.name)).fix("list the option sets: cluster route settings");
         routing.chains.remove(&self.name).ok_or_else(unknown)?;
         set(client, routing, version).await?;
         print::data(&format!("{}\n", self.name))
@@ -61,7 +75,7 @@ impl Forget {
 }
 
 impl Settings {
-    /// Prints them as they are afterwards.
+    /// Applies any changes and prints the resulting settings.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let (before, version) = get(client).await?;
         let mut routing = before.clone();

@@ -1,4 +1,4 @@
-//! `cluster service create`.
+//! `cluster service create`: creates a service and waits for its tasks to start.
 
 use clap::Args;
 use cluster_api::pb;
@@ -12,9 +12,21 @@ use crate::spec::create::CreateFlags;
 use crate::watch::progress::Goal;
 use crate::watch::{WaitFlags, wait};
 
-/// Flags of `service create`.
+/// Arguments of `cluster service create`.
 #[derive(Debug, Args)]
 #[command(override_usage = "cluster service create [OPTIONS] IMAGE [ARGUMENT...]")]
+#[command(after_help = "\
+Examples:
+  # Run three replicas and publish port 8080 on every node
+  cluster service create --name web --replicas 3 -p 8080:80 nginx:1.27
+
+  # Serve a domain over HTTPS with an automatic certificate
+  cluster service create --name shop --route https://shop.example.com shop:1
+
+  # Run a database with a volume and a secret
+  cluster service create --name db --secret db-password \\
+    --mount type=volume,source=db,target=/var/lib/postgresql/data \\
+    -e POSTGRES_PASSWORD_FILE=/run/secrets/db-password postgres:17")]
 pub(crate) struct Create {
     #[command(flatten)]
     spec: CreateFlags,
@@ -27,12 +39,12 @@ pub(crate) struct Create {
 }
 
 impl Create {
-    /// Fails when a flag was given that is not honoured yet.
+    /// Returns an error if an unsupported flag was given.
     pub(super) fn check(&self) -> Result<(), Failure> {
         self.spec.check()
     }
 
-    /// Creates it, prints its id, and waits until it runs.
+    /// Creates the service, prints its ID and waits until it is running.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let request_id = request_id();
         let networks = look_up(client, self.spec.networks()).await?;

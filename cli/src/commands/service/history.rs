@@ -1,4 +1,4 @@
-//! `cluster service history`: the specs that a service has had.
+//! `cluster service history`: lists the revisions of a service.
 
 use clap::Args;
 use cluster_client::{Client, Failure, ServiceView};
@@ -7,10 +7,10 @@ use crate::render::age;
 use crate::render::output::ListFlags;
 use crate::render::row::RevisionRow;
 
-/// Flags of `service history`.
+/// Arguments of `cluster service history`.
 #[derive(Debug, Args)]
 pub(crate) struct History {
-    /// Service: name or id
+    /// Service name or ID
     #[arg(value_name = "SERVICE")]
     service: String,
     #[command(flatten)]
@@ -18,7 +18,7 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// Prints the revisions, the newest first.
+    /// Prints the revisions, newest first.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let client = &client.showing();
         self.list.filters(&[])?;

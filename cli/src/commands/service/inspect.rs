@@ -1,4 +1,4 @@
-//! `cluster service inspect`.
+//! `cluster service inspect`: prints the details of services and tasks.
 
 use clap::Args;
 use cluster_api::pb;
@@ -9,22 +9,23 @@ use crate::print;
 use crate::render::template::{Shape, shape};
 use crate::render::{age, pretty};
 
-/// Flags of `service inspect`.
+/// Arguments of `cluster service inspect`.
 #[derive(Debug, Args)]
 pub(crate) struct Inspect {
-    /// Services or tasks: names such as web or web.3, or ids
+    /// Services or tasks, by name (web, web.3) or ID
     #[arg(required = true, value_name = "SERVICE")]
     references: Vec<String>,
-    /// An indented array, with json one object a line, or fields such as '{{.Spec.Name}}'
+    /// Output format: json (one object per line) or a template such as '{{.Spec.Name}}' [default:
+    /// indented JSON array]
     #[arg(short, long, value_parser = shape, default_value = "table", hide_default_value = true)]
     format: Shape,
-    /// Lines for people; services only
+    /// Print a human-readable summary instead of JSON (services only)
     #[arg(long, conflicts_with = "format")]
     pretty: bool,
 }
 
 impl Inspect {
-    /// Prints them all, or none.
+    /// Prints the details of all objects. Prints nothing if any lookup fails.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let client = &client.showing();
         if self.pretty {
@@ -46,7 +47,7 @@ impl Inspect {
     }
 }
 
-/// A service; a task where no service has that name or id.
+/// Returns the details of the service with this name or ID, or of the task if no service matches.
 async fn inspect_one(client: &Client, reference: &str) -> Result<Value, Failure> {
     let missing = match client.one::<ServiceView>(reference).await {
         Ok(service) => return Ok(service.inspect()),
@@ -55,6 +56,6 @@ async fn inspect_one(client: &Client, reference: &str) -> Result<Value, Failure>
     };
     let request = pb::ListTasksRequest { reference: reference.to_owned(), ..Default::default() };
     let tasks = client.tasks(request).await.unwrap_or_default();
-    // Of a slot's tasks the newest is meant.
+    // A slot name matches all tasks of that slot, so pick the newest.
     tasks.iter().max_by_key(|view| (view.task.meta.created, view.task.id)).map(|view| view.inspect()).ok_or(missing)
 }

@@ -1,14 +1,21 @@
-//! `cluster service logs`: what the containers of one service or task wrote.
+//! `cluster service logs`: prints the container logs of one service or task.
 
 use clap::Args;
 use cluster_client::{Client, Failure};
 
 use crate::commands::logs::Shown;
 
-/// Flags of `service logs`.
+/// Arguments of `cluster service logs`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Follow a service, starting with the last 20 lines of each task
+  cluster service logs -f --tail 20 web
+
+  # Show the last hour of one replica
+  cluster service logs --since 1h web.3")]
 pub(crate) struct Logs {
-    /// Service or task: a name such as web or web.3, or an id
+    /// Service or task, by name (web, web.3) or ID
     #[arg(value_name = "SERVICE")]
     reference: String,
     #[command(flatten)]
@@ -16,7 +23,7 @@ pub(crate) struct Logs {
 }
 
 impl Logs {
-    /// Prints it.
+    /// Prints the logs.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         self.shown.print(client, vec![self.reference]).await
     }

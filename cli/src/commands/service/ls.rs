@@ -1,4 +1,4 @@
-//! `cluster service ls`.
+//! `cluster service ls`: lists services.
 
 use std::collections::BTreeMap;
 
@@ -8,18 +8,25 @@ use cluster_client::{Client, Failure, ServiceView};
 use crate::render::output::ListFlags;
 use crate::render::row::ServiceRow;
 
-/// Flags of `service ls`.
+/// Arguments of `cluster service ls`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # List all services
+  cluster service ls
+
+  # Print the names of the services that have a label
+  cluster service ls --filter label=team=shop --format '{{.Name}}'")]
 pub(crate) struct Ls {
     #[command(flatten)]
     list: ListFlags,
 }
 
-/// The filters that it knows.
+/// The supported `--filter` keys.
 const FILTERS: &[&str] = &["id", "name", "label", "mode"];
 
 impl Ls {
-    /// Prints the services by name.
+    /// Prints the services, sorted by name.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let client = &client.showing();
         let filters = self.list.filters(FILTERS)?;
@@ -41,7 +48,7 @@ fn matches(view: &ServiceView, key: &str, value: &str) -> bool {
     }
 }
 
-/// Whether there is a label `KEY` (an empty value was read), or `KEY=VALUE`.
+/// Returns true if the labels match a filter of the form `KEY` (any value) or `KEY=VALUE`.
 pub(crate) fn labelled(labels: &BTreeMap<String, String>, wanted: &str) -> bool {
     let (key, value) = wanted.split_once('=').map_or((wanted, None), |(key, value)| (key, Some(value)));
     labels.get(key).is_some_and(|found| value.is_none_or(|value| value == found))

@@ -1,10 +1,10 @@
-//! Finds the networks that the flags of `service create` and `service update` name.
+//! Resolves the network names in the flags of `service create` and `service update`.
 
 use cluster_client::{Client, Failure, NetworkView};
 
 use crate::spec::network::NetworkIds;
 
-/// The ids of networks. The first that does not exist is the error, with those that were perhaps meant.
+/// Resolves network names to IDs. Fails at the first unknown name, suggesting similar names.
 pub(super) async fn look_up(client: &Client, names: impl Iterator<Item = &str>) -> Result<NetworkIds, Failure> {
     let mut ids = NetworkIds::new();
     for name in names {

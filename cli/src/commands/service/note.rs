@@ -1,11 +1,11 @@
-//! Why a service is changed: kept in its history. A flag of every command that changes one.
+//! The `--message` flag of the commands that change a service.
 
 use clap::Args;
 
-/// The words for the history.
+/// The reason for a change, recorded in the service's history.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct Note {
-    /// Why, for the service's history
+    /// Reason for the change, recorded in the service's history
     #[arg(short, long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     pub(crate) message: String,
 }

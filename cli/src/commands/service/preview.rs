@@ -1,4 +1,5 @@
-//! `--dry-run` and `--check-version`: what a change would do, computed by the leader, and a change that does exactly that.
+//! `--dry-run` previews a change, as computed by the leader. `--check-version` then applies the
+//! change only if the service is still as previewed.
 
 use clap::Args;
 use cluster_api::pb;
@@ -9,28 +10,29 @@ use crate::print;
 use crate::render::output::Format;
 use crate::render::preview;
 
-/// The flags of commands that change services.
+/// The dry-run flags of the commands that create or change a service.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DryRun {
-    /// Say what would change and where tasks would be placed; change nothing
+    /// Show what would change and where tasks would be placed, without applying anything
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// How to print what --dry-run says: table or json
+    /// Output format for --dry-run: table or json
     #[arg(long, value_enum, default_value_t, hide_default_value = true, hide_possible_values = true, env = "CLUSTER_FORMAT")]
     pub(crate) format: Format,
 }
 
-/// The flags of commands that change a service that is there.
+/// The dry-run and version-check flags of the commands that change an existing service.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Checked {
     #[command(flatten)]
     pub(crate) dry: DryRun,
-    /// Only if the service still has this version, as --dry-run prints it
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    /// Apply the change only if the service is still at this version, as printed by --dry-run
+    #[arg(long, value_name = "VERSION", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) check_version: Option<u64>,
 }
 
-/// Prints what the spec would do to a service, or as a new one.
+/// Prints the effect of applying `spec` to a service, or of creating the service if `service` is
+/// `None`.
 pub(super) async fn preview(
     client: &Client,
     service: Option<&ServiceView>,
@@ -48,6 +50,6 @@ pub(super) async fn preview(
     if previewed.never.is_empty() {
         return Ok(());
     }
-    let failure = Failure::new("E0308", format!("{} could never run: {}", spec.name, previewed.never)).exit(Exit::Placement);
+    let failure = Failure::new("E0308", format!("{} cannot be scheduled on any node: {}", spec.name, previewed.never)).exit(Exit::Placement);
     Err(failure.note("Nothing was changed."))
 }

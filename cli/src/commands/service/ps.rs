@@ -1,4 +1,4 @@
-//! `cluster service ps`, and the list of tasks that `node ps` shares.
+//! `cluster service ps`: lists the tasks of services. `node ps` prints the same table.
 
 use clap::Args;
 use cluster_api::pb;
@@ -10,21 +10,28 @@ use crate::render::age;
 use crate::render::output::ListFlags;
 use crate::render::row::{TaskRow, service_warning};
 
-/// Flags of `service ps`.
+/// Arguments of `cluster service ps`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # List the tasks of a service, including exited ones
+  cluster service ps web
+
+  # List only the tasks that should be running
+  cluster service ps --filter desired-state=running web")]
 pub(crate) struct Ps {
-    /// Services: names or ids
+    /// Service names or IDs
     #[arg(required = true, value_name = "SERVICE")]
     services: Vec<String>,
     #[command(flatten)]
     list: ListFlags,
 }
 
-/// The filters that lists of tasks know.
+/// The supported `--filter` keys for task lists.
 const FILTERS: &[&str] = &["id", "name", "node", "desired-state", "current-state"];
 
 impl Ps {
-    /// Prints the tasks of all of them.
+    /// Prints the tasks of the given services.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let client = &client.showing();
         let (mut each, mut tasks, mut warnings) = (Each::default(), Vec::new(), Vec::new());
@@ -42,7 +49,7 @@ impl Ps {
     }
 }
 
-/// Prints the tasks that the filters let through.
+/// Prints the tasks that match the filters.
 pub(crate) fn print_tasks(mut tasks: Vec<TaskView>, list: &ListFlags) -> Result<(), Failure> {
     let filters = list.filters(FILTERS)?;
     tasks.retain(|view| filters.iter().all(|(key, values)| values.iter().any(|value| matches(view, key, value))));

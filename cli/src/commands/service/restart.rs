@@ -1,4 +1,5 @@
-//! `cluster service restart`: new tasks of the same spec, as an update. Of a job: another run.
+//! `cluster service restart`: replaces the tasks of a service in a rolling update without changing
+//! its configuration, or runs a job again.
 
 use clap::Args;
 use cluster_api::pb;
@@ -10,10 +11,10 @@ use crate::commands::each::Each;
 use crate::spec::edit::forced;
 use crate::watch::{WaitFlags, wait_for_each};
 
-/// Flags of `service restart`.
+/// Arguments of `cluster service restart`.
 #[derive(Debug, Args)]
 pub(crate) struct Restart {
-    /// Services: names or ids
+    /// Service names or IDs
     #[arg(required = true, value_name = "SERVICE")]
     services: Vec<String>,
     #[command(flatten)]
@@ -23,7 +24,7 @@ pub(crate) struct Restart {
 }
 
 impl Restart {
-    /// Sends all changes, then waits for those that were taken, side by side.
+    /// Submits all updates, then waits concurrently for the accepted ones.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let how = How { message: &self.note.message, check: None, resolve: pb::Resolve::Changed };
         let (mut each, mut goals) = (Each::default(), Vec::with_capacity(self.services.len()));

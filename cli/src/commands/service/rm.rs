@@ -1,4 +1,4 @@
-//! `cluster service rm`.
+//! `cluster service rm`: removes services.
 
 use clap::Args;
 use cluster_api::pb;
@@ -6,16 +6,16 @@ use cluster_client::{Client, Failure, ServiceView, answer, request_id};
 
 use crate::commands::each::remove_each;
 
-/// Flags of `service rm`.
+/// Arguments of `cluster service rm`.
 #[derive(Debug, Args)]
 pub(crate) struct Rm {
-    /// Services: names or ids
+    /// Service names or IDs
     #[arg(required = true, value_name = "SERVICE")]
     services: Vec<String>,
 }
 
 impl Rm {
-    /// Removes one after the other.
+    /// Removes each object in turn, continuing after failures.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let remove = async |reference: String| {
             answer(client.control().remove_service(pb::RemoveServiceRequest { reference, request_id: request_id() })).await.map(drop)

@@ -1,4 +1,4 @@
-//! `cluster service rollback`: back to an earlier spec, as a new revision.
+//! `cluster service rollback`: restores an earlier spec as a new revision.
 
 use clap::Args;
 use cluster_api::pb;
@@ -9,14 +9,21 @@ use crate::print;
 use crate::watch::progress::Goal;
 use crate::watch::{WaitFlags, wait};
 
-/// Flags of `service rollback`.
+/// Arguments of `cluster service rollback`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Roll back to the previous revision
+  cluster service rollback web
+
+  # Roll back to a revision from `cluster service history web`
+  cluster service rollback --to 3 web")]
 pub(crate) struct Rollback {
-    /// Service: name or id
+    /// Service name or ID
     #[arg(value_name = "SERVICE")]
     service: String,
-    /// Revision to go back to, as service history numbers them; the one before when absent
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    /// Revision to restore, as listed by `cluster service history` [default: the previous revision]
+    #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     to: Option<u64>,
     #[command(flatten)]
     note: Note,
@@ -25,13 +32,13 @@ pub(crate) struct Rollback {
 }
 
 impl Rollback {
-    /// Asks for it and waits until it is done.
+    /// Starts the rollback and waits for it to finish.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         roll_back(client, &self.service, self.to, self.note.message, &self.wait).await
     }
 }
 
-/// Goes back to a revision, or to the one before.
+/// Rolls a service back to revision `to`, or to the previous revision.
 pub(super) async fn roll_back(
     client: &Client,
     reference: &str,
@@ -46,7 +53,7 @@ pub(super) async fn roll_back(
     let changed = answered(answer(client.control().roll_back_service(request)).await?.service)?;
     let (old, new) = (service.service.history.last(), changed.service.history.last());
     if let (Some(old), Some(new)) = (old, new) {
-        let restores = new.restores.map(|number| format!(" with the spec of revision {number}")).unwrap_or_default();
+        let restores = new.restores.map(|number| format!(" (restores revision {number})")).unwrap_or_default();
         print::words(&format!("{}  revision {} -> {}{restores}", changed.name(), old.number, new.number));
     }
     if flags.detached() {

@@ -1,4 +1,4 @@
-//! `cluster service scale web=5 api=3`.
+//! `cluster service scale`: sets the number of replicas of services.
 
 use clap::Args;
 use cluster_api::pb;
@@ -13,10 +13,17 @@ use crate::print;
 use crate::spec::edit::scaled;
 use crate::watch::{WaitFlags, wait_for_each};
 
-/// Flags of `service scale`.
+/// Arguments of `cluster service scale`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Scale two services
+  cluster service scale web=5 api=3
+
+  # Check where new replicas would be placed
+  cluster service scale --dry-run web=20")]
 pub(crate) struct Scale {
-    /// Services and their new number of tasks
+    /// Services and their new replica counts, such as web=5
     #[arg(required = true, value_name = "SERVICE=REPLICAS", value_parser = target)]
     targets: Vec<(String, u64)>,
     #[command(flatten)]
@@ -27,18 +34,18 @@ pub(crate) struct Scale {
     wait: WaitFlags,
 }
 
-/// `web=5`.
+/// Parses `SERVICE=REPLICAS`.
 fn target(text: &str) -> Result<(String, u64), String> {
-    let wrong = || format!("`{text}` is not SERVICE=REPLICAS, such as web=5");
+    let wrong = || format!("expected SERVICE=REPLICAS, such as web=5, got `{text}`");
     let (service, replicas) = text.rsplit_once('=').filter(|(service, _)| !service.is_empty()).ok_or_else(wrong)?;
     Ok((service.to_owned(), replicas.parse().map_err(|_| wrong())?))
 }
 
 impl Scale {
-    /// Sends all changes, then waits for those that were taken, side by side.
+    /// Submits all updates, then waits concurrently for the accepted ones.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         if self.checked.check_version.is_some() && self.targets.len() > 1 {
-            return Err(Failure::usage("--check-version is for one service"));
+            return Err(Failure::usage("--check-version cannot be used with more than one service"));
         }
         if self.checked.dry.dry_run {
             return self.preview(client).await;

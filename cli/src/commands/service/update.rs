@@ -1,4 +1,5 @@
-//! `cluster service update`, and the change of a spec that `scale` shares.
+//! `cluster service update`, and the read-modify-write of a spec that `scale` and `restart` also
+//! use.
 
 use clap::Args;
 use cluster_api::pb;
@@ -16,13 +17,23 @@ use crate::spec::update::UpdateFlags;
 use crate::watch::progress::Goal;
 use crate::watch::{WaitFlags, wait};
 
-/// Times that a change is tried again when somebody else was faster.
+/// The maximum number of attempts when an update conflicts with a concurrent one.
 const TRIES: usize = 3;
 
-/// Flags of `service update`.
+/// Arguments of `cluster service update`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Roll out a new image
+  cluster service update --image web:2 web
+
+  # Preview a change without applying it
+  cluster service update --env-add LOG_LEVEL=debug --dry-run web
+
+  # Start with one canary replica; continue with `cluster rollout promote web`
+  cluster service update --image web:2 --canary 1 web")]
 pub(crate) struct Update {
-    /// Service: name or id
+    /// Service name or ID
     #[arg(value_name = "SERVICE")]
     service: String,
     #[command(flatten)]
@@ -36,16 +47,16 @@ pub(crate) struct Update {
 }
 
 impl Update {
-    /// Fails when a flag was given that is not honoured yet.
+    /// Returns an error if an unsupported flag was given.
     pub(super) fn check(&self) -> Result<(), Failure> {
         self.flags.check()
     }
 
-    /// Sends the change and waits until it is rolled out.
+    /// Submits the update and waits until it is rolled out.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let mut networks = look_up(client, self.flags.networks()).await?;
         if self.flags.leaves_networks() {
-            // To name those that the service has.
+            // Load all networks, so that the service's current networks can be referred to by name.
             networks.extend(client.all::<NetworkView>().await?.iter().map(|view| (view.name().to_owned(), view.network.id)));
         }
         if self.flags.rolls_back() {
@@ -64,34 +75,35 @@ impl Update {
 }
 
 impl Update {
-    /// As docker: no other change goes with `--rollback`.
+    /// Returns an error if `--rollback` is combined with other changes, as Docker does.
     async fn alone(&self, client: &Client, networks: &NetworkIds) -> Result<(), Failure> {
         let old = client.one::<ServiceView>(&self.service).await?;
         let mut new = edit(&self.flags, networks, old.spec())?;
         new.update = new.update.with_canaries_of(old.spec().update);
-        if new == **old.spec() { Ok(()) } else { Err(Failure::usage("no other change goes with --rollback")) }
+        if new == **old.spec() { Ok(()) } else { Err(Failure::usage("--rollback cannot be combined with other changes")) }
     }
 }
 
-/// How a change is sent.
+/// Options for submitting an update.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct How<'a> {
-    /// Why, for the history.
+    /// The reason for the change, recorded in the history.
     pub(super) message: &'a str,
     /// The version that the service must still have.
     pub(super) check: Option<u64>,
-    /// Whether the image's tag is looked up.
+    /// Whether to resolve the image tag to a digest.
     pub(super) resolve: pb::Resolve,
 }
 
-/// Changes the spec that a service has now; again from its newest one when somebody else was faster.
+/// Applies `edit` to the service's current spec and submits the result. After a conflict, retries
+/// with the latest spec.
 pub(super) async fn change(
     client: &Client,
     reference: &str,
     how: How<'_>,
     edit: impl Fn(&ServiceSpec) -> Result<ServiceSpec, Failure>,
 ) -> Result<Goal, Failure> {
-    // What was looked at is the only thing that may be changed.
+    // With `--check-version`, only that version may be changed, so a conflict is final.
     let mut tries = if how.check.is_some() { 1 } else { TRIES };
     loop {
         let service = client.one::<ServiceView>(reference).await?;
@@ -102,7 +114,8 @@ pub(super) async fn change(
             Err(failure) if failure.exit == Exit::Conflict && tries > 0 => {}
             Err(failure) => return Err(failure),
             Ok(changed) => {
-                // What the managers made of it counts: a tag may mean what it meant before.
+                // Compare the spec that the managers stored, because a tag may resolve to the same
+                // digest as before.
                 let rolled = changed.spec().task != service.spec().task || spec.ports != service.spec().ports;
                 let version = changed.service.spec_version;
                 let forced = spec.task.force_update != service.spec().task.force_update;

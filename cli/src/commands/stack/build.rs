@@ -1,4 +1,5 @@
-//! Images of a stack whose files say how they are made: built on this host and named for the stack, before anything is deployed.
+//! Builds the images of a stack's services that have a `build` section. They are built on this host
+//! and named after the stack before anything is deployed.
 
 use std::path::Path;
 
@@ -10,15 +11,15 @@ use cluster_types::ImageRef;
 use crate::commands::image::build::{Plan, Progress, Show, build as build_image, check_platform};
 use crate::print;
 
-/// Builds them one after the other, and each distinct build once. The services are pinned to the manifests that were built, which is how the
-/// cluster's registry knows them.
+/// Builds the images in turn, running identical builds only once. Pins each service to the digest
+/// of the built manifest, by which the cluster's registry identifies the image.
 pub(super) async fn build(client: &Client, stack: &mut Stack) -> Result<(), Failure> {
     let mut show = Show::new(Progress::Auto, false);
     let mut done: Vec<(String, StackBuild, String)> = Vec::new();
     for service in &mut stack.services {
         let Some(build) = service.build.take() else { continue };
         let name = &mut service.spec.task.container.image;
-        let image: ImageRef = name.parse().map_err(|error| Failure::usage(format!("the image of {}: {error}", service.key)))?;
+        let image: ImageRef = name.parse().map_err(|error| Failure::usage(format!("invalid image for service {}: {error}", service.key)))?;
         let digest = match done.iter().find(|(other, how, _)| other == name && *how == build) {
             Some((.., digest)) => digest.clone(),
             None => {

@@ -1,4 +1,5 @@
-//! `cluster deploy` and `cluster stack deploy`: plan, ask, write secrets and configs, then all services and networks in one step.
+//! `cluster deploy` and `cluster stack deploy`. Shows the plan, asks for confirmation, writes the
+//! secrets and configs, and then updates all services and networks in one step.
 
 use std::collections::BTreeSet;
 
@@ -16,8 +17,18 @@ use crate::render::stack as render;
 use crate::watch::WaitFlags;
 use crate::{print, terminal};
 
-/// Flags of `deploy`.
+/// Arguments of `cluster deploy`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Deploy the Compose file in the current directory
+  cluster deploy
+
+  # Deploy with an override file, without a confirmation prompt
+  cluster deploy -f compose.yaml -f compose.prod.yaml --yes
+
+  # Deploy a second copy under another name
+  cluster deploy -p staging --env-file staging.env")]
 pub(crate) struct Deploy {
     #[command(flatten)]
     files: Files,
@@ -25,21 +36,21 @@ pub(crate) struct Deploy {
     how: How,
 }
 
-/// How a stack is deployed.
+/// The flags that `deploy` and `stack deploy` share.
 #[derive(Debug, Args)]
 pub(crate) struct How {
-    /// Leaves what the files no longer name
+    /// Keep services, networks, secrets and configs that are no longer in the Compose files
     #[arg(long)]
     no_prune: bool,
-    /// Take the images that are there under the names of those that would be built
+    /// Do not build images; use the existing ones
     #[arg(long)]
     no_build: bool,
     #[command(flatten)]
     resolve: ResolveImage,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(short, long)]
     yes: bool,
-    /// Why, for the history
+    /// Reason for the change, recorded in the services' history
     #[arg(short, long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     message: String,
     #[command(flatten)]
@@ -47,13 +58,14 @@ pub(crate) struct How {
 }
 
 impl Deploy {
-    /// Deploys the stack of the files.
+    /// Deploys the stack that the Compose files define.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         deploy(client, self.files.stack()?, &self.how).await
     }
 }
 
-/// Builds what is to be built, shows the plan, asks on a terminal, carries it out and waits.
+/// Builds the images, shows the plan, asks for confirmation on a terminal, applies the plan and
+/// waits for the services.
 pub(crate) async fn deploy(client: &Client, mut stack: Stack, how: &How) -> Result<(), Failure> {
     if how.no_build {
         stack.services.iter_mut().for_each(|service| service.build = None);
@@ -68,14 +80,14 @@ pub(crate) async fn deploy(client: &Client, mut stack: Stack, how: &How) -> Resu
     if !how.wait.detached() {
         await_healthy(client, stack, changed, &how.wait).await?;
     }
-    // What the stack no longer has can only be removed when the tasks that use it have ended.
+    // Obsolete objects can only be removed after the tasks that use them have stopped.
     if !how.no_prune && (planned.steps.is_empty() || !how.wait.detached()) {
         sweep::sweep(client, stack).await?;
     }
     if planned.steps.is_empty() || how.wait.detached() { Ok(()) } else { table::services(client, &stack.name).await }
 }
 
-/// Asks on a terminal, then carries the plan out.
+/// Asks for confirmation on a terminal, then applies the plan.
 async fn apply(
     client: &Client,
     stack: &Stack,
@@ -83,8 +95,8 @@ async fn apply(
     planned: &pb::DeployStackResponse,
     how: &How,
 ) -> Result<Changed, Failure> {
-    if !how.yes && terminal::is_input() && !terminal::agrees(client, "Go on?")? {
-        return Err(Failure::usage("not deployed").exit(Exit::Error).note("Nothing was changed."));
+    if !how.yes && terminal::is_input() && !terminal::agrees(client, "Continue?")? {
+        return Err(Failure::usage("deploy canceled").exit(Exit::Error).note("Nothing was changed."));
     }
     let mut ended = Changed::new();
     for view in client.all::<ServiceView>().await?.iter().filter(|view| stack_of(&view.spec().labels) == Some(&stack.name)) {
@@ -96,7 +108,7 @@ async fn apply(
     let request = pb::DeployStackRequest { seen: planned.index, message: how.message.clone(), ..request(stack, how.no_prune, how.resolve) };
     let done = answer(client.control().deploy_stack(request)).await?;
     done.warnings.iter().filter(|warning| !planned.warnings.contains(warning)).for_each(|warning| warn(warning));
-    // The plan's steps count too, because a request that was repeated is answered without steps.
+    // Include the planned steps, because the response to a retried request contains no steps.
     let steps = planned.steps.iter().chain(&done.steps).filter(|step| step.noun == "service");
     Ok(steps.map(|step| (step.name.clone(), ended.get(&step.name).cloned().unwrap_or_default())).collect())
 }
@@ -105,7 +117,7 @@ fn warn(warning: &str) {
     print::words(&format!("warning: {warning}"));
 }
 
-/// The plan, as if secrets and configs had been written.
+/// Requests the plan, as if the changed secrets and configs had already been written.
 pub(crate) async fn plan(
     client: &Client,
     stack: &Stack,
@@ -139,7 +151,8 @@ fn service(service: &StackService) -> pb::StackService {
     }
 }
 
-/// The secrets and configs whose content is another one than in the cluster, and whether they are there at all.
+/// Returns the secrets and configs that are new or whose content has changed, each with whether it
+/// already exists.
 pub(crate) async fn changed<'s>(client: &Client, stack: &'s Stack) -> Result<Vec<(&'s StackValue, bool)>, Failure> {
     let known = [names::<Secret>(client).await?, names::<Config>(client).await?].concat();
     let volumes: BTreeSet<String> = client.all::<VolumeView>().await?.into_iter().map(|view| view.named.name).collect();
@@ -158,7 +171,8 @@ pub(crate) async fn changed<'s>(client: &Client, stack: &'s Stack) -> Result<Vec
     }
     for volume in kept {
         print::words(&format!(
-            "note: volume {volume} keeps its files; to begin with those that are here now, remove it: cluster volume rm {volume}"
+            "note: volume {volume} already exists and keeps its data; to reinitialize it from \
+             the local files, remove it first: cluster volume rm {volume}"
         ));
     }
     Ok(changed)
@@ -180,7 +194,8 @@ fn write_request(value: &StackValue, message: &str) -> pb::WriteValueRequest {
     }
 }
 
-/// The services get the new version with the step that changes them all.
+/// Creates a secret or config, or writes a new version. Services switch to the new version in the
+/// deploy step.
 async fn write(client: &Client, stack: &str, value: &StackValue, is_there: bool, message: &str) -> Result<(), Failure> {
     if is_there {
         return answer(client.control().write_value(write_request(value, message))).await.map(drop);

@@ -1,4 +1,4 @@
-//! The disk of this host, for those who read compose files and what they name.
+//! Local file system access for loading Compose files and the files that they refer to.
 
 use std::io::{self, Read as _, Write};
 use std::os::unix::fs::PermissionsExt as _;
@@ -8,7 +8,7 @@ use cluster_compose::Folder;
 use cluster_compose::stack::{Found, Luggage, MOST_BYTES};
 use cluster_runtime::archive::pack_folder;
 
-/// The disk of this host.
+/// The local file system.
 pub(super) struct Disk;
 
 impl Folder for Disk {
@@ -32,8 +32,8 @@ impl Luggage for Disk {
             match about.file_type() {
                 kind if kind.is_dir() => Ok(Found::Folder),
                 kind if kind.is_file() => Ok(Found::File(std::fs::read(path)?, about.permissions().mode() & 0o100 != 0)),
-                // To read a pipe may take for ever.
-                _ => Err(io::Error::other("it is neither a file nor a folder")),
+                // Reading a pipe could block forever.
+                _ => Err(io::Error::other("not a regular file or directory")),
             }
         };
         match look() {
@@ -45,13 +45,13 @@ impl Luggage for Disk {
     fn pack(&self, folder: &str, is_plain: bool) -> Result<Vec<u8>, String> {
         let mut tar = Bounded(Vec::new());
         match pack_folder(Path::new(folder), is_plain, &mut tar) {
-            Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Err(format!("it has more than {} MiB", MOST_BYTES >> 20)),
+            Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Err(format!("it is larger than {} MiB", MOST_BYTES >> 20)),
             packed => packed.map(|()| tar.0).map_err(|error| error.to_string()),
         }
     }
 }
 
-/// A folder may be that of a whole disk.
+/// A buffer with a size limit, because a directory can be arbitrarily large.
 struct Bounded(Vec<u8>);
 
 impl Write for Bounded {

@@ -1,4 +1,4 @@
-//! `cluster down` and `cluster stack rm`: a stack goes, with its networks, secrets and configs.
+//! `cluster down` and `cluster stack rm`: remove a stack with its networks, secrets and configs.
 
 use clap::Args;
 use cluster_api::pb;
@@ -11,21 +11,28 @@ use super::sweep::{insist, sweep};
 use crate::render::stack as render;
 use crate::{print, terminal};
 
-/// Flags of `down`.
+/// Arguments of `cluster down`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Remove the application in the current directory, keeping its volumes
+  cluster down
+
+  # Remove the staging copy and delete its data
+  cluster down -p staging --volumes")]
 pub(crate) struct Down {
     #[command(flatten)]
     files: Files,
-    /// Removes its volumes too, with their data
+    /// Also remove the stack's volumes and their data
     #[arg(short, long)]
     volumes: bool,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(short, long)]
     yes: bool,
 }
 
 impl Down {
-    /// Removes the stack of the files.
+    /// Removes the stack that the Compose files define.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let name = self.files.load()?.project.name;
         remove(client, name.clone(), self.yes).await?;
@@ -33,24 +40,25 @@ impl Down {
     }
 }
 
-/// Shows what goes, asks on a terminal, and waits until all of it is gone.
+/// Shows the plan, asks for confirmation on a terminal, removes the stack and waits until it is
+/// gone.
 pub(crate) async fn remove(client: &Client, name: String, yes: bool) -> Result<(), Failure> {
     let request = |plan_only| pb::DeployStackRequest { name: name.clone(), plan_only, request_id: request_id(), ..Default::default() };
     let planned = answer(client.control().deploy_stack(request(true))).await?;
     print::words(render::plan(&name, &planned).trim_end());
-    if !yes && !planned.steps.is_empty() && terminal::is_input() && !terminal::agrees(client, "Go on?")? {
-        return Err(Failure::usage("not removed").exit(Exit::Error).note("Nothing was changed."));
+    if !yes && !planned.steps.is_empty() && terminal::is_input() && !terminal::agrees(client, "Continue?")? {
+        return Err(Failure::usage("removal canceled").exit(Exit::Error).note("Nothing was changed."));
     }
     answer(client.control().deploy_stack(request(false))).await?;
     sweep(client, &Stack { name, ..Stack::default() }).await
 }
 
-/// Data goes only when somebody asks for it; else it is said where it stays.
+/// Removes the stack's volumes if `with_data` is true. Otherwise, lists the volumes that were kept.
 async fn volumes(client: &Client, stack: &str, with_data: bool) -> Result<(), Failure> {
     for view in client.all::<VolumeView>().await?.iter().filter(|view| stack_of(&view.named.labels) == Some(stack)) {
         let name = view.name();
         if !with_data {
-            print::words(&format!("volume {name} stays; remove its data: cluster volume rm {name}"));
+            print::words(&format!("kept volume {name}; to delete its data: cluster volume rm {name}"));
             continue;
         }
         let remove = async || {

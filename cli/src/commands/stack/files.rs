@@ -1,4 +1,4 @@
-//! The flags that name compose files.
+//! The flags that select Compose files, and the loading of those files.
 
 use std::collections::BTreeMap;
 
@@ -10,33 +10,34 @@ use cluster_compose::{Loaded, Problem, Problems, Request, load};
 use super::disk::Disk;
 use crate::print;
 
-/// Which files.
+/// The Compose files to load, and the options for loading them.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct Files {
-    /// Compose file, - for standard input; later ones override earlier ones. Looked for here and above when absent
+    /// Path to a Compose file, or - for standard input. Later files override earlier ones [default:
+    /// search the current directory and its parents]
     #[arg(short, long, value_name = "FILE")]
     file: Vec<String>,
-    /// Name of the stack; that of the folder when nothing says one
+    /// Name of the stack [default: the name in the Compose file, or the directory name]
     #[arg(short, long, value_name = "NAME")]
     project_name: Option<String>,
-    /// File with variables, instead of .env
+    /// Read variables from this file instead of .env
     #[arg(long, value_name = "FILE")]
     env_file: Vec<String>,
-    /// Profile whose services are on
+    /// Enable the services of a profile
     #[arg(long, value_name = "NAME")]
     profile: Vec<String>,
-    /// Folder where relative paths begin
+    /// Base directory for relative paths
     #[arg(long, value_name = "DIR")]
     project_directory: Option<String>,
 }
 
 impl Files {
-    /// The files of `stack deploy`, which are always named.
+    /// Creates the selection for `stack deploy` and `stack config`, which require explicit files.
     pub(crate) fn of(file: Vec<String>, name: Option<String>) -> Self {
         Self { file, project_name: name, ..Self::default() }
     }
 
-    /// Reads them. What their author should know goes to standard error.
+    /// Loads the files and prints any warnings to stderr.
     pub(crate) fn load(self) -> Result<Loaded, Failure> {
         let folder = std::env::current_dir()?.to_string_lossy().into_owned();
         let variables: BTreeMap<String, String> =
@@ -57,7 +58,7 @@ impl Files {
         Ok(loaded)
     }
 
-    /// What a cluster makes of them.
+    /// Loads the files and converts them to a stack.
     pub(crate) fn stack(self) -> Result<Stack, Failure> {
         let loaded = self.load()?;
         let stack = stack(&loaded, &Disk).map_err(|problems| failure(&problems))?;
@@ -70,7 +71,7 @@ fn warn(problem: &Problem) {
     print::words(&format!("warning: {problem}"));
 }
 
-/// One line each: there may be many, and nothing is wrong.
+/// Prints a note on a single line, because notes are informational and there can be many.
 fn note(problem: &Problem) {
     let place = problem.place.as_ref().map(|place| format!(" ({}:{})", place.source.name, place.line)).unwrap_or_default();
     print::words(&format!("note: {}{place}", problem.what));

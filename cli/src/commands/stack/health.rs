@@ -1,4 +1,5 @@
-//! Waits until all services of a stack are healthy on the deployed version, including those that the deploy did not change.
+//! Waits until all services of a stack are healthy on the deployed version, including those that
+//! the deploy did not change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,20 +12,23 @@ use crate::render::age;
 use crate::watch::progress::Goal;
 use crate::watch::{WaitFlags, wait};
 
-/// How long a task that replaces a failed one must run before it counts as healthy.
+/// How long the replacement for a failed task must run before it counts as healthy.
 const PROBATION: Duration = Duration::from_secs(10);
 
-/// The services that a deploy changed, each with the tasks that had ended before.
+/// The services that a deploy changed, each with the tasks that had already exited before the
+/// deploy.
 pub(super) type Changed = BTreeMap<String, BTreeSet<TaskId>>;
 
-/// Waits for the changed services and for those that are not healthy, then for any that became unhealthy meanwhile.
+/// Waits for the changed and the unhealthy services, then for any that became unhealthy in the
+/// meantime.
 ///
-/// A service that has tasks on a node with a failing network is not healthy, although its tasks run.
+/// A service with tasks on a node that has a network failure is unhealthy, even though its tasks
+/// are running.
 pub(super) async fn await_healthy(client: &Client, stack: &Stack, changed: Changed, flags: &WaitFlags) -> Result<(), Failure> {
     await_tasks(client, stack, changed, flags).await?;
     let is_cut_off = |view: &ServiceView| view.has_failing_node() && stack.services.iter().any(|service| service.spec.name == view.name());
     let Some(view) = client.all::<ServiceView>().await?.into_iter().find(is_cut_off) else { return Ok(()) };
-    let failure = Failure::new("E0301", format!("{} is deployed, but has tasks on a node whose network fails", view.name()));
+    let failure = Failure::new("E0301", format!("{} is deployed, but has tasks on a node with a network failure", view.name()));
     Err(view.troubles().fold(failure, Failure::cause).exit(Exit::Tasks).fix("find the cause: cluster doctor NODE"))
 }
 
@@ -36,7 +40,7 @@ async fn await_tasks(client: &Client, stack: &Stack, changed: Changed, flags: &W
     let awaited: BTreeSet<String> = first.iter().map(|goal| goal.name.clone()).collect();
     wait(client, first, flags).await?;
     let mut second = goals(client, stack, Changed::new()).await?;
-    // The probation of these has just been waited for.
+    // The first wait already covered the probation period of these services.
     second.retain(|goal| !awaited.contains(&goal.name) || goal.settle.is_zero());
     if second.is_empty() { Ok(()) } else { wait(client, second, flags).await }
 }
@@ -58,7 +62,8 @@ async fn goals(client: &Client, stack: &Stack, mut changed: Changed) -> Result<V
         let tasks = if view.spec().mode.is_job() { Vec::new() } else { client.tasks_of(&view).await? };
         let is_on_probation = tasks.iter().any(|task| is_on_probation(task, age::now()));
         if is_on_probation || !is_healthy(&view) {
-            // The last update says how the present spec fared. Earlier failures count, so a crash loop is reported without a further restart.
+            // The last update shows how the current spec performed. Earlier failures count, so a
+            // crash loop is reported without waiting for another restart.
             let update = view.service.update.as_ref();
             let (floor, rollback) = (update.map(|update| update.target), update.is_some_and(|update| update.state.is_rollback()));
             let settle = if is_on_probation { PROBATION } else { Duration::ZERO };
@@ -68,7 +73,8 @@ async fn goals(client: &Client, stack: &Stack, mut changed: Changed) -> Result<V
     Ok(goals)
 }
 
-/// Whether a job has completed, or all replicas of a service run its present spec and take traffic.
+/// Returns true if a job has completed, or if all replicas of a service run its current spec and
+/// receive traffic.
 fn is_healthy(view: &ServiceView) -> bool {
     if view.spec().mode.is_job() {
         let (completed, wanted) = view.completions;
@@ -78,7 +84,8 @@ fn is_healthy(view: &ServiceView) -> bool {
     is_rolled_out && view.running >= view.goal()
 }
 
-/// Whether a task follows a failed one and has not yet run for long. In a crash loop, each task runs for a moment.
+/// Returns true if a task replaces a failed one and has not run for long. In a crash loop, each
+/// task runs briefly.
 fn is_on_probation(view: &TaskView, now: Timestamp) -> bool {
     view.task.is_wanted() && view.task.failures > 0 && view.task.life.ran.is_none_or(|ran| now.since(ran) < PROBATION)
 }

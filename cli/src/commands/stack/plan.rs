@@ -1,4 +1,4 @@
-//! `cluster plan`: what a deploy would change.
+//! `cluster plan`: previews the changes that a deploy would make.
 
 use clap::Args;
 use cluster_client::{Client, Failure};
@@ -9,12 +9,19 @@ use super::resolve::ResolveImage;
 use crate::print;
 use crate::render::stack as render;
 
-/// Flags of `plan`.
+/// Arguments of `cluster plan`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Preview a deploy of the Compose file in the current directory
+  cluster plan
+
+  # Preview a deploy with an override file
+  cluster plan -f compose.yaml -f compose.prod.yaml")]
 pub(crate) struct Plan {
     #[command(flatten)]
     files: Files,
-    /// Leaves what the files no longer name
+    /// Keep services, networks, secrets and configs that are no longer in the Compose files
     #[arg(long)]
     no_prune: bool,
     #[command(flatten)]
@@ -22,7 +29,7 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Prints the plan; nothing is changed.
+    /// Prints the plan without changing anything.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let stack = self.files.stack()?;
         let values = changed(client, &stack).await?;

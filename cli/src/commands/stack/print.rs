@@ -1,4 +1,4 @@
-//! `cluster config`: compose files as they are understood.
+//! `cluster config` without a subcommand: prints the resolved Compose file.
 
 use clap::{Args, ValueEnum};
 use cluster_client::Failure;
@@ -6,33 +6,33 @@ use cluster_client::Failure;
 use super::files::Files;
 use crate::print;
 
-/// Flags of `config` without a verb.
+/// Arguments of `cluster config` without a subcommand.
 #[derive(Debug, Default, Args)]
 pub(crate) struct Print {
     #[command(flatten)]
     files: Files,
-    /// How to print
+    /// Output format
     #[arg(long, value_name = "FORMAT", default_value = "yaml", hide_default_value = true)]
     format: Format,
 }
 
-/// How a project is printed.
+/// The output format of a Compose project.
 #[derive(Debug, Clone, Copy, Default, ValueEnum)]
 enum Format {
-    /// As a compose file
+    /// Compose file syntax
     #[default]
     Yaml,
-    /// As `docker compose config --format json` prints it
+    /// JSON, as printed by `docker compose config --format json`
     Json,
 }
 
 impl Print {
-    /// Of these files.
+    /// Creates the command for the given files, with the default format.
     pub(crate) fn of(files: Files) -> Self {
         Self { files, ..Self::default() }
     }
 
-    /// Prints them in one form, all files together.
+    /// Merges the files and prints the result in canonical form.
     pub(crate) fn run(self) -> Result<(), Failure> {
         let project = self.files.load()?.project;
         match self.format {

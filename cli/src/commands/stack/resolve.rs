@@ -1,12 +1,13 @@
-//! `--resolve-image`, which `deploy` and `plan` share.
+//! The `--resolve-image` flag of `deploy` and `plan`.
 
 use clap::{Args, ValueEnum};
 use cluster_api::pb::Resolve;
 
-/// When the managers look tags up in external registries.
+/// Controls when the managers resolve image tags in external registries.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct ResolveImage {
-    /// Look tags up in their registries always, only where the file names another image than before, or never
+    /// When to query registries to resolve tags to digests; `changed` resolves only the images that
+    /// changed in the Compose file
     #[arg(long, value_enum, value_name = "WHEN", default_value = "always")]
     resolve_image: When,
 }
@@ -19,7 +20,7 @@ enum When {
 }
 
 impl ResolveImage {
-    /// The value for the request.
+    /// Returns the protobuf value for the request.
     pub(super) fn mode(self) -> Resolve {
         match self.resolve_image {
             When::Always => Resolve::Always,

@@ -1,4 +1,5 @@
-//! Takes away what a stack no longer has: networks, secrets and configs. They can go only when the tasks that used them have ended.
+//! Removes the networks, secrets and configs that are no longer part of a stack. They can only be
+//! removed after the tasks that used them have stopped.
 
 use std::time::Duration;
 
@@ -11,11 +12,11 @@ use tokio::time::Instant;
 
 use crate::print;
 
-/// How long tasks may take to end: their grace period is ten seconds, where nobody says more.
+/// How long to wait for tasks to stop. Their default grace period is ten seconds.
 const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Removes what carries the stack's label and is not in it.
+/// Removes the objects that have the stack's label but are no longer in the stack.
 pub(crate) async fn sweep(client: &Client, stack: &Stack) -> Result<(), Failure> {
     let is_gone = |name: &str| stack.networks.iter().all(|network| network.name != name);
     for view in client.all::<NetworkView>().await? {
@@ -51,17 +52,19 @@ async fn values<K: ValueNoun>(client: &Client, stack: &Stack) -> Result<(), Fail
     Ok(())
 }
 
-/// What services outside of the stack use stays. So does what filled a volume that its own service has.
+/// Returns true if a service still uses the object, and prints a note if that service is outside
+/// the stack. The stack's own services can still use a config that initialized one of their
+/// volumes.
 fn stays(noun: &str, name: &str, users: &[String], stack: &Stack) -> bool {
     let is_own = |user: &&String| stack.services.iter().any(|service| service.spec.name == **user);
     let others: Vec<&str> = users.iter().filter(|user| !is_own(user)).map(String::as_str).collect();
     if !others.is_empty() {
-        print::words(&format!("{noun} {name} stays: {} uses it", others.join(", ")));
+        print::words(&format!("kept {noun} {name}: it is used by {}", others.join(", ")));
     }
     !users.is_empty()
 }
 
-/// Tries again while tasks that use it are ending.
+/// Retries a removal while the tasks that use the object are stopping.
 pub(crate) async fn insist(remove: impl AsyncFn() -> Result<(), Failure>) -> Result<(), Failure> {
     let deadline = Instant::now() + PATIENCE;
     loop {

@@ -1,4 +1,4 @@
-//! The services of a stack as a table.
+//! Prints the services of a stack as a table.
 
 use cluster_client::{Client, Failure, ServiceView};
 use cluster_types::stack_of;
@@ -6,7 +6,7 @@ use cluster_types::stack_of;
 use crate::render::output::ListFlags;
 use crate::render::row::ServiceRow;
 
-/// Prints the services of a stack by name.
+/// Prints the services of a stack, sorted by name.
 pub(crate) async fn services(client: &Client, stack: &str) -> Result<(), Failure> {
     show(client, stack, &ListFlags::default()).await
 }

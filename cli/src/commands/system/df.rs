@@ -1,4 +1,4 @@
-//! `cluster system df`, in docker's words: of this host, of some, or of all.
+//! `cluster system df`: shows the disk usage of one or more nodes in Docker's format.
 
 use clap::Args;
 use cluster_api::pb;
@@ -12,28 +12,28 @@ use crate::render::output::ListFlags;
 use crate::render::row::{HoldingRow, PartRow};
 use crate::render::template::{Shape, shape};
 
-/// Flags of `system df`.
+/// Arguments of `cluster system df`.
 #[derive(Debug, Args)]
 pub(crate) struct Df {
-    /// Nodes: host names or ids; this host when absent
+    /// Node hostnames or IDs [default: this node]
     #[arg(value_name = "NODE")]
     nodes: Vec<String>,
-    /// Of all nodes
+    /// Show all nodes
     #[arg(short, long, conflicts_with = "nodes")]
     all: bool,
-    /// Each image, container, volume, layer of a build and content of the registry
+    /// List each image, container, volume, build cache layer and registry blob
     #[arg(short, long)]
     verbose: bool,
-    /// How to print: table, json, or fields such as '{{.Size}}'
+    /// Output format: table, json, or a template such as '{{.Size}}'
     #[arg(long, value_parser = shape, default_value = "table", hide_default_value = true, env = "CLUSTER_FORMAT")]
     format: Shape,
 }
 
-/// What is on the disk of a host. Without a name it is the only one.
+/// A node's hostname and disk usage. The hostname is empty if only the local host is shown.
 type Host = (String, pb::DiskUsage);
 
 impl Df {
-    /// Prints it. A host that does not answer keeps nobody from seeing the others.
+    /// Prints the disk usage. An unreachable node does not prevent the others from being shown.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let mut each = Each::default();
         let hosts = match client.local() {
@@ -69,7 +69,7 @@ impl Df {
 async fn ask(client: &Client, node: &str) -> Result<Host, Failure> {
     match Call::ask(client, node, What::ShowDisk(pb::ShowDisk {})).await? {
         (reached, Answer::Disk(usage)) => Ok((reached.node_hostname, usage)),
-        _ => Err(Failure::new("E0901", format!("{node} answers something else"))),
+        _ => Err(Failure::new("E0901", format!("unexpected response from {node}"))),
     }
 }
 

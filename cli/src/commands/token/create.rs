@@ -1,4 +1,4 @@
-//! `cluster token create`.
+//! `cluster token create`: creates an access token.
 
 use std::time::Duration;
 
@@ -9,28 +9,37 @@ use cluster_types::Access;
 
 use crate::print;
 
-/// Flags of `token create`.
+/// Arguments of `cluster token create`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Create a token for a CI pipeline that expires after 90 days
+  cluster token create --role deploy --ttl 90d ci > ci.token
+
+  # Create a read-only token
+  cluster token create --role read dashboard")]
 pub(crate) struct Create {
-    /// Name of the token, for the history of what is done with it: a-z, 0-9 and -
+    /// Name of the token, recorded with the changes that it makes; may contain a-z, 0-9, - and _
     name: String,
-    /// What it is good for: read, deploy (services, networks and their containers) or operator (everything)
+    /// Role of the token: read (read-only), deploy (manage services, networks and their containers)
+    /// or operator (full access)
     #[arg(long)]
     role: Access,
-    /// For how long it is good, such as 12h or 90d; until it is removed when absent
+    /// Lifetime of the token, such as 12h or 90d [default: until removed]
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
     ttl: Option<Duration>,
 }
 
 impl Create {
-    /// Makes it. Its text alone goes to standard output, for scripts.
+    /// Creates the token. Only the token is written to stdout, so that scripts can capture it.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let life_ms = self.ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
         let (name, access) = (self.name, pb::Access::from(self.role).into());
         let request = pb::CreateTokenRequest { name, access, life_ms, request_id: request_id() };
         let made = answer(client.control().create_token(request)).await?;
         print::words(
-            "This is the token. It is shown only now. On the host that it is for: cluster context create NAME --host MANAGER --token-file -",
+            "This token is shown only once. To use it, run this on the client: \
+             cluster context create NAME --host MANAGER --token-file -",
         );
         print::data(&format!("{}\n", made.text))
     }

@@ -1,22 +1,22 @@
-//! `cluster token ls`.
+//! `cluster token ls`: lists access tokens.
 
 use clap::Args;
 use cluster_client::{Client, Failure, TokenView};
 
 use crate::render::output::ListFlags;
 
-/// Flags of `token ls`.
+/// Arguments of `cluster token ls`.
 #[derive(Debug, Args)]
 pub(crate) struct Ls {
     #[command(flatten)]
     list: ListFlags,
 }
 
-/// The filters that it knows.
+/// The supported `--filter` keys.
 const FILTERS: &[&str] = &["id", "name", "role"];
 
 impl Ls {
-    /// Prints the tokens by name, ended ones included.
+    /// Prints the tokens, including expired ones, sorted by name.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let client = &client.showing();
         let filters = self.list.filters(FILTERS)?;

@@ -1,4 +1,4 @@
-//! `cluster token rm`.
+//! `cluster token rm`: revokes access tokens.
 
 use clap::Args;
 use cluster_api::pb;
@@ -6,16 +6,16 @@ use cluster_client::{Client, Failure, TokenView, answer, request_id};
 
 use crate::commands::each::remove_each;
 
-/// Flags of `token rm`.
+/// Arguments of `cluster token rm`.
 #[derive(Debug, Args)]
 pub(crate) struct Rm {
-    /// Tokens: names or ids
+    /// Token names or IDs
     #[arg(required = true, value_name = "TOKEN")]
     tokens: Vec<String>,
 }
 
 impl Rm {
-    /// Removes one after the other.
+    /// Removes each object in turn, continuing after failures.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let remove = async |reference: String| {
             answer(client.control().remove_token(pb::RemoveNamedRequest { reference, request_id: request_id() })).await.map(drop)

@@ -1,4 +1,4 @@
-//! `cluster secret create` and `cluster config create`.
+//! `cluster secret create` and `cluster config create`: create a secret or config from a file.
 
 use std::path::PathBuf;
 
@@ -10,30 +10,31 @@ use cluster_client::{Client, Failure, ValueNoun, answer, request_id};
 use super::content;
 use crate::print;
 
-/// Flags of `create`.
+/// Arguments of `cluster secret create` and `cluster config create`.
 #[derive(Debug, Args)]
 pub(crate) struct Create {
-    /// Name
+    /// Name of the secret or config
     name: String,
-    /// File with the content; - for standard input
+    /// File with the content, or - for standard input
     file: PathBuf,
-    /// Label
+    /// Set a label
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = value::pair)]
     label: Vec<(String, String)>,
-    /// Fills the content in for each task, such as {{.Node.Hostname}}, {{env "KEY"}} or {{secret "NAME"}}
+    /// Render the content as a template for each task, with fields such as {{.Node.Hostname}},
+    /// {{env "KEY"}} or {{secret "NAME"}}
     #[arg(long, value_name = "DRIVER")]
     template_driver: Option<Driver>,
 }
 
-/// What fills templates in.
+/// The template engine.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Driver {
-    /// Docker's fields and functions in the syntax of Go
+    /// Go template syntax with Docker's fields and functions
     Golang,
 }
 
 impl Create {
-    /// Makes it and prints its id.
+    /// Creates the secret or config and prints its ID.
     pub(crate) async fn run<K: ValueNoun>(self, client: &Client) -> Result<(), Failure> {
         let request = pb::CreateValueRequest {
             kind: pb::ValueKind::from(K::KIND).into(),

@@ -1,4 +1,5 @@
-//! `cluster secret inspect` and `cluster config inspect`: versions and who uses them, never the content.
+//! `cluster secret inspect` and `cluster config inspect`: print the versions and the services that
+//! use them, but never the content.
 
 use clap::Args;
 use cluster_client::{Client, Failure, ValueNoun, ValueView};
@@ -6,19 +7,20 @@ use cluster_client::{Client, Failure, ValueNoun, ValueView};
 use crate::print;
 use crate::render::template::{Shape, shape};
 
-/// Flags of `inspect`.
+/// Arguments of `cluster secret inspect` and `cluster config inspect`.
 #[derive(Debug, Args)]
 pub(crate) struct Inspect {
-    /// Names or ids
+    /// Names or IDs
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
-    /// An indented array, with json one object a line, or fields such as '{{.Spec.Name}}'
+    /// Output format: json (one object per line) or a template such as '{{.Spec.Name}}' [default:
+    /// indented JSON array]
     #[arg(short, long, value_parser = shape, default_value = "table", hide_default_value = true)]
     format: Shape,
 }
 
 impl Inspect {
-    /// Prints them all, or none.
+    /// Prints the details of all objects. Prints nothing if any lookup fails.
     pub(crate) async fn run<K: ValueNoun>(self, client: &Client) -> Result<(), Failure> {
         let client = &client.showing();
         let mut objects = Vec::with_capacity(self.names.len());

@@ -1,22 +1,22 @@
-//! `cluster secret ls` and `cluster config ls`.
+//! `cluster secret ls` and `cluster config ls`: list secrets or configs.
 
 use clap::Args;
 use cluster_client::{Client, Failure, Noun as _, ValueNoun, ValueView};
 
 use crate::render::output::ListFlags;
 
-/// Flags of `ls`.
+/// Arguments of `cluster secret ls` and `cluster config ls`.
 #[derive(Debug, Args)]
 pub(crate) struct Ls {
     #[command(flatten)]
     list: ListFlags,
 }
 
-/// The filters that it knows.
+/// The supported `--filter` keys.
 const FILTERS: &[&str] = &["id", "name", "label"];
 
 impl Ls {
-    /// Prints them by name.
+    /// Prints the secrets or configs, sorted by name.
     pub(crate) async fn run<K: ValueNoun>(self, client: &Client) -> Result<(), Failure> {
         let client = &client.showing();
         let filters = self.list.filters(FILTERS)?;

@@ -1,4 +1,4 @@
-//! `cluster secret rm` and `cluster config rm`.
+//! `cluster secret rm` and `cluster config rm`: remove secrets or configs.
 
 use clap::Args;
 use cluster_api::pb;
@@ -6,16 +6,16 @@ use cluster_client::{Client, Failure, ValueNoun, ValueView, answer, request_id};
 
 use crate::commands::each::remove_each;
 
-/// Flags of `rm`.
+/// Arguments of `cluster secret rm` and `cluster config rm`.
 #[derive(Debug, Args)]
 pub(crate) struct Rm {
-    /// Names or ids
+    /// Names or IDs
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
 }
 
 impl Rm {
-    /// Removes one after the other.
+    /// Removes each object in turn, continuing after failures.
     pub(crate) async fn run<K: ValueNoun>(self, client: &Client) -> Result<(), Failure> {
         let kind = pb::ValueKind::from(K::KIND).into();
         let remove = async |reference: String| {

@@ -1,4 +1,5 @@
-//! `cluster secret update` and `cluster config update`: another version, rolled out to who uses it.
+//! `cluster secret update` and `cluster config update`: write a new version and roll it out to the
+//! services that use it.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,14 +14,14 @@ use crate::print;
 use crate::watch::progress::Goal;
 use crate::watch::{WaitFlags, wait};
 
-/// Flags of `update`.
+/// Arguments of `cluster secret update` and `cluster config update`.
 #[derive(Debug, Args)]
 pub(crate) struct Update {
-    /// Name or id
+    /// Name or ID
     name: String,
-    /// File with the new content; - for standard input
+    /// File with the new content, or - for standard input
     file: PathBuf,
-    /// Leaves the services that use it with the version that they have
+    /// Do not update the services; they keep their current version
     #[arg(long)]
     no_restart: bool,
     #[command(flatten)]
@@ -30,7 +31,7 @@ pub(crate) struct Update {
 }
 
 impl Update {
-    /// Writes it and waits until the services have it.
+    /// Writes the new version and waits until the services have been updated.
     pub(crate) async fn run<K: ValueNoun>(self, client: &Client) -> Result<(), Failure> {
         let data = content(&self.file)?;
         let mut ended = BTreeMap::new();
@@ -63,10 +64,10 @@ impl Update {
     }
 }
 
-/// What came of it, in a line.
+/// Formats the outcome as one line.
 fn said<K: ValueNoun>(view: &ValueView<K>, is_new: bool, services: &[String]) -> String {
     let (noun, name, number) = (K::NOUN, &view.named.name, view.newest());
-    let has = if is_new { format!("{noun} {name} has version {number}") } else { format!("{noun} {name} is as it was: version {number}") };
+    let has = if is_new { format!("{noun} {name} updated to version {number}") } else { format!("{noun} {name} is unchanged at version {number}") };
     let behind: Vec<&str> = view
         .users
         .iter()
@@ -74,8 +75,8 @@ fn said<K: ValueNoun>(view: &ValueView<K>, is_new: bool, services: &[String]) ->
         .map(|(service, _)| service.as_str())
         .collect();
     let next = match (services.is_empty(), behind.is_empty()) {
-        (false, _) => format!("; {} gets it now", services.join(", ")),
-        (true, false) => format!("; {} keeps the one that it has", behind.join(", ")),
+        (false, _) => format!("; rolling it out to {}", services.join(", ")),
+        (true, false) => format!("; still using an older version: {}", behind.join(", ")),
         (true, true) => String::new(),
     };
     format!("{has}{next}")

@@ -1,4 +1,4 @@
-//! `cluster volume create`.
+//! `cluster volume create`: creates a volume.
 
 use clap::Args;
 use cluster_api::pb;
@@ -8,27 +8,34 @@ use cluster_client::{Client, Failure, answer, request_id};
 use crate::print;
 use crate::spec::mount::driver;
 
-/// Flags of `volume create`.
+/// Arguments of `cluster volume create`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Create a volume on a specific node
+  cluster volume create --node worker1 db
+
+  # Create a volume that is backed by an NFS export
+  cluster volume create -o type=nfs -o o=addr=10.0.0.9 -o device=:/media media")]
 pub(crate) struct Create {
     /// Name of the volume
     name: String,
-    /// What keeps it: local is the only driver
+    /// Volume driver; only local is supported
     #[arg(short, long, value_name = "DRIVER", value_parser = driver, default_value = "local")]
     driver: String,
-    /// Option of the driver: type (none, tmpfs, nfs, cifs), device and o, as docker has them
+    /// Set a driver option, as in Docker: type (none, tmpfs, nfs or cifs), device or o
     #[arg(short, long = "opt", value_name = "KEY=VALUE", value_parser = value::pair)]
     opt: Vec<(String, String)>,
-    /// Label of the volume
+    /// Set a label on the volume
     #[arg(long, value_name = "KEY=VALUE", value_parser = value::pair)]
     label: Vec<(String, String)>,
-    /// The node that keeps it; that of the first task that uses it when absent
+    /// Node to create the volume on [default: the node of the first task that uses it]
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
 }
 
 impl Create {
-    /// Makes it and prints its name, as docker does.
+    /// Creates the volume and prints its name, as Docker does.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let request = pb::CreateVolumeRequest {
             name: self.name,

@@ -1,4 +1,4 @@
-//! `cluster volume export`: the data of a volume as a tar, from whichever node has it.
+//! `cluster volume export`: streams the data of a volume from its node as a tar archive.
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Write as _};
@@ -12,49 +12,58 @@ use cluster_client::{Call, Client, Failure, Heard, VolumeView};
 use super::on;
 use crate::print;
 
-/// Flags of `volume export`.
+/// Arguments of `cluster volume export`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Export a volume to a file
+  cluster volume export -o db.tar db
+
+  # Export and compress it
+  cluster volume export db | gzip > db.tar.gz")]
 pub(crate) struct Export {
-    /// Volume: name or id
+    /// Volume name or ID
     volume: String,
     /// Write to a file instead of standard output
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// The node whose data is meant, where each node has its own
+    /// Node to export from, for a volume that exists on several nodes
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
 }
 
 impl Export {
-    /// Writes it whole, or fails.
+    /// Writes the archive. An output file is replaced only once the export is complete.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         if self.output.is_none() && io::stdout().is_terminal() {
-            let fix = format!("cluster volume export -o {0}.tar {0}", self.volume);
-            return Err(Failure::usage("a tar is nothing for a terminal").fix(fix));
+            let fix = format!("write it to a file: cluster volume export -o {0}.tar {0}", self.volume);
+            return Err(Failure::usage("refusing to write a tar archive to a terminal").fix(fix));
         }
         let reference = on(&self.volume, self.node.as_deref());
         let view = client.one::<VolumeView>(&reference).await?;
         if !view.users.is_empty() {
             let users = view.users.join(", ");
             print::words(&format!(
-                "warning: {users} may write to it meanwhile, so that the copy is torn: stop what writes first to be sure"
+                "warning: the volume is in use by {users}, so the copy may be \
+                 inconsistent; stop all writers first for a consistent copy"
             ));
         }
         let mut call = Call::open(client, &reference, What::ExportVolume(pb::ExportVolume::default())).await?;
         call.speaker().end().await;
         let Some(file) = self.output else { return pass_on(&mut call, print::bytes).await };
-        let failed = |error: io::Error| Failure::new("E0902", format!("{} cannot be written: {error}", file.display()));
+        let failed = |error: io::Error| Failure::new("E0902", format!("cannot write {}: {error}", file.display()));
         let partial = partial(&file);
         let mut out = File::create(&partial).map_err(failed)?;
         let written = pass_on(&mut call, |bytes| out.write_all(bytes).map_err(failed)).await;
         let written = written.and_then(|()| out.sync_all().and_then(|()| fs::rename(&partial, &file)).map_err(failed));
-        // It has its lasting name now, or is worth nothing.
+        // The temporary name is no longer needed, whether or not the write succeeded.
         let _ = fs::remove_file(&partial);
         written
     }
 }
 
-/// Under its name there is the whole file or what was there before.
+/// Returns the temporary path that is written first and then renamed to `file`, so that `file` is
+/// never incomplete.
 fn partial(file: &Path) -> PathBuf {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     file.with_file_name(format!(".{name}.{}", std::process::id()))
@@ -65,7 +74,7 @@ async fn pass_on(call: &mut Call, mut take: impl FnMut(&[u8]) -> Result<(), Fail
         match call.next().await? {
             Heard::Output(bytes) => take(&bytes)?,
             Heard::Exited(0) => return Ok(()),
-            Heard::Exited(code) => return Err(Failure::new("E0420", format!("the node gave up with code {code}"))),
+            Heard::Exited(code) => return Err(Failure::new("E0420", format!("the export failed on the node with exit code {code}"))),
             Heard::Errors(_) | Heard::OutputEnds => {}
         }
     }

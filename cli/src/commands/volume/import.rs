@@ -1,4 +1,5 @@
-//! `cluster volume import`: a tar becomes the data of a volume, whole or not at all.
+//! `cluster volume import`: atomically replaces the data of a volume with the contents of a tar
+//! archive.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Write as _};
@@ -16,27 +17,34 @@ use super::rm::remove;
 use crate::commands::cp::pipe::Outgoing;
 use crate::{print, terminal};
 
-/// How a file begins that gzip has made.
+/// The magic bytes at the start of a gzip file.
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 
-/// Flags of `volume import`.
+/// Arguments of `cluster volume import`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Restore an archive into a new volume on a specific node
+  cluster volume import --node worker2 db db.tar.gz
+
+  # Replace the data of a volume with a local directory
+  tar -C ./uploads -c . | cluster volume import --replace uploads")]
 pub(crate) struct Import {
-    /// Volume: name or id. It is made when there is none
+    /// Volume name or ID; the volume is created if it does not exist
     volume: String,
-    /// A tar, also one that gzip has packed; - for standard input
+    /// Tar archive, optionally gzip-compressed, or - for standard input
     #[arg(value_name = "FILE", default_value = "-")]
     file: PathBuf,
-    /// The node that gets a new volume, or whose data is meant where each node has its own
+    /// Node to create the volume on, or to import to if the volume exists on several nodes
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
-    /// Replace the data that the volume has
+    /// Replace the volume's existing data
     #[arg(long)]
     replace: bool,
 }
 
 impl Import {
-    /// Makes the volume if there is none, and says where the data is.
+    /// Imports the archive, creating the volume if needed, and reports which node has the data.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let tar = open(&self.file)?;
         let reference = on(&self.volume, self.node.as_deref());
@@ -50,26 +58,27 @@ impl Import {
         };
         let taken = self.send(client, made.as_ref().unwrap_or(&reference), tar).await;
         if let (Err(_), Some(made)) = (&taken, made) {
-            // What was made for this alone goes with it. An empty volume is left at worst.
+            // Remove the volume that was created for this import. If that fails, only an empty
+            // volume remains.
             let _ = remove(client, made, false).await;
         }
         let host = taken?;
-        print::words(&format!("ok  {} has the data, on {host}", self.volume));
+        print::words(&format!("ok  imported the data into {} on {host}", self.volume));
         Ok(())
     }
 
-    /// Who would lose data hears so before anything is sent.
+    /// Fails before anything is uploaded if the volume has data and `--replace` was not given.
     async fn may_take(&self, client: &Client, view: VolumeView) -> Result<(), Failure> {
         let mut views = [view];
         VolumeView::measure(client, &mut views).await?;
         if self.replace || views[0].size.as_ref().is_none_or(|usage| usage.size == 0) {
             return Ok(());
         }
-        let failure = Failure::new("E0403", format!("volume {} has data already", self.volume));
-        Err(failure.fix(format!("replace all of it: cluster volume import --replace {} {}", self.volume, self.file.display())))
+        let failure = Failure::new("E0403", format!("volume {} is not empty", self.volume));
+        Err(failure.fix(format!("to replace its data: cluster volume import --replace {} {}", self.volume, self.file.display())))
     }
 
-    /// The id of a new volume.
+    /// Creates the volume and returns its ID.
     async fn create(&self, client: &Client) -> Result<String, Failure> {
         let (name, node) = (self.volume.clone(), self.node.clone().unwrap_or_default());
         let request = pb::CreateVolumeRequest { name, node, request_id: request_id(), ..Default::default() };
@@ -77,7 +86,7 @@ impl Import {
         Ok(made.volume.unwrap_or_default().id)
     }
 
-    /// Sends all of it. The host that has it now.
+    /// Uploads the archive and returns the hostname of the node that received it.
     async fn send(&self, client: &Client, reference: &str, mut tar: Box<dyn Read + Send>) -> Result<String, Failure> {
         let what = What::ImportVolume(pb::ImportVolume { replace: self.replace, ..Default::default() });
         let mut call = Call::open(client, reference, what).await?;
@@ -99,7 +108,8 @@ impl Import {
         tokio::select! {
             taken = &mut ended => taken?,
             read = &mut sent => {
-                // A file that breaks off has no end: without its word the node keeps nothing.
+                // After a read error, the end of the input is never signaled, so the node discards
+                // the upload.
                 let read = read.map_err(|error| Failure::new("E0900", error.to_string()))?;
                 match read {
                     Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
@@ -114,13 +124,13 @@ impl Import {
 }
 
 fn unreadable(file: &Path) -> impl Fn(io::Error) -> Failure {
-    move |error| Failure::new("E0902", format!("{} cannot be read: {error}", file.display()))
+    move |error| Failure::new("E0902", format!("cannot read {}: {error}", file.display()))
 }
 
 fn open(file: &Path) -> Result<Box<dyn Read + Send>, Failure> {
     let from: Box<dyn Read + Send> = if file == Path::new("-") {
         if terminal::is_input() {
-            return Err(Failure::usage("a tar is expected on standard input").fix("name a file, or: tar c . | cluster volume import NAME"));
+            return Err(Failure::usage("expected a tar archive on standard input").fix("specify a file, or pipe an archive: tar c . | cluster volume import NAME"));
         }
         Box::new(io::stdin())
     } else {

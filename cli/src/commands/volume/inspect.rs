@@ -1,4 +1,4 @@
-//! `cluster volume inspect`.
+//! `cluster volume inspect`: prints the details of volumes.
 
 use clap::Args;
 use cluster_client::{Client, Failure, VolumeView};
@@ -6,19 +6,20 @@ use cluster_client::{Client, Failure, VolumeView};
 use crate::print;
 use crate::render::template::{Shape, shape};
 
-/// Flags of `volume inspect`.
+/// Arguments of `cluster volume inspect`.
 #[derive(Debug, Args)]
 pub(crate) struct Inspect {
-    /// Volumes: names or ids; NAME@NODE where each node has its own
+    /// Volume names or IDs. Use NAME@NODE for a volume that exists on several nodes
     #[arg(required = true, value_name = "VOLUME")]
     volumes: Vec<String>,
-    /// An indented array, with json one object a line, or fields such as '{{.Node.Hostname}}'
+    /// Output format: json (one object per line) or a template such as '{{.Node.Hostname}}'
+    /// [default: indented JSON array]
     #[arg(short, long, value_parser = shape, default_value = "table", hide_default_value = true)]
     format: Shape,
 }
 
 impl Inspect {
-    /// Prints them all, or none.
+    /// Prints the details of all objects. Prints nothing if any lookup fails.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let client = &client.showing();
         let mut volumes = Vec::with_capacity(self.volumes.len());

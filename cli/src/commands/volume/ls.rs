@@ -1,4 +1,4 @@
-//! `cluster volume ls`.
+//! `cluster volume ls`: lists volumes.
 
 use clap::Args;
 use cluster_client::{Client, Failure, VolumeView};
@@ -7,18 +7,18 @@ use crate::commands::service::ls::labelled;
 use crate::print;
 use crate::render::output::ListFlags;
 
-/// Flags of `volume ls`.
+/// Arguments of `cluster volume ls`.
 #[derive(Debug, Args)]
 pub(crate) struct Ls {
     #[command(flatten)]
     list: ListFlags,
 }
 
-/// The filters that it knows.
+/// The supported `--filter` keys.
 const FILTERS: &[&str] = &["dangling", "driver", "id", "label", "name", "node"];
 
 impl Ls {
-    /// Prints them by name. The nodes are asked for the sizes.
+    /// Prints the volumes, sorted by name. Their sizes are fetched from the nodes.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let client = &client.showing();
         let filters = self.list.filters(FILTERS)?;

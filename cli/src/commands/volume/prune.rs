@@ -1,4 +1,5 @@
-//! `cluster volume prune`: the volumes that no service wants. One that a scaled down service comes back to is wanted.
+//! `cluster volume prune`: removes the volumes that no service refers to. The volumes of a
+//! scaled-down service are kept, because it reuses them when it scales up.
 
 use clap::Args;
 use cluster_client::{Client, Failure, VolumeView};
@@ -7,21 +8,21 @@ use super::rm::remove;
 use crate::commands::each::remove_each;
 use crate::{print, terminal};
 
-/// Flags of `volume prune`.
+/// Arguments of `cluster volume prune`.
 #[derive(Debug, Args)]
 pub(crate) struct Prune {
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(short, long, visible_alias = "force", visible_short_alias = 'f')]
     yes: bool,
 }
 
 impl Prune {
-    /// Names them, asks, and removes them.
+    /// Finds the unused volumes, asks for confirmation and removes them.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let mut unused = client.all::<VolumeView>().await?;
         unused.retain(|view| view.users.is_empty() && view.services.is_empty());
         if unused.is_empty() {
-            print::words("Every volume is used, or a service may come back to it.");
+            print::words("No volumes to prune: each one is in use or belongs to a service.");
             return Ok(());
         }
         let names: Vec<String> = unused.iter().map(VolumeView::reference).collect();
@@ -35,7 +36,7 @@ impl Prune {
 fn agreed(client: &Client, names: &[String]) -> Result<bool, Failure> {
     if !terminal::is_input() {
         let names = names.join(" ");
-        return Err(Failure::usage("nobody can be asked whether to go on").fix(format!("cluster volume prune --yes     removes {names}")));
+        return Err(Failure::usage("cannot prompt for confirmation because standard input is not a terminal").fix(format!("to remove {names}, run: cluster volume prune --yes")));
     }
-    terminal::agrees(client, &format!("This deletes the data of {}. Go on?", names.join(", ")))
+    terminal::agrees(client, &format!("This will delete the data of {}. Continue?", names.join(", ")))
 }

@@ -1,4 +1,4 @@
-//! `cluster volume move`: data and its tasks to another node, with progress.
+//! `cluster volume move`: moves volumes and their tasks to another node, and shows the progress.
 
 use std::time::Duration;
 
@@ -11,26 +11,33 @@ use crate::print;
 use crate::watch::progress::Step;
 use crate::watch::screen::Screen;
 
-/// How long the managers may take to say how a move ended of which nothing is heard any more.
+/// How long to poll for the outcome of a move after its progress stream has broken.
 const OUTCOME: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(300);
 
-/// Flags of `volume move`.
+/// Arguments of `cluster volume move`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Move a volume, and the task that uses it, to another node
+  cluster volume move --to worker2 db
+
+  # Move two volumes of the same task
+  cluster volume move --to worker2 db db-wal")]
 pub(crate) struct Move {
-    /// Volumes: names or ids. Those that a task has together move together
+    /// Volume names or IDs. Volumes that are mounted by the same task must move together
     #[arg(required = true, value_name = "VOLUME")]
     volumes: Vec<String>,
-    /// The node that gets the data
+    /// Destination node
     #[arg(long, value_name = "NODE")]
     to: String,
-    /// Show no progress
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
 }
 
 impl Move {
-    /// Waits until the data is there. Who stops to wait takes it back.
+    /// Waits until the data has moved. Interrupting the command cancels the move.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let screen = Screen::choose(self.quiet);
         let names = self.volumes.join(" and ");
@@ -38,14 +45,14 @@ impl Move {
             outcome = self.follow(client, &screen) => outcome,
             _ = tokio::signal::ctrl_c() => {
                 screen.close();
-                let failure = Failure::usage(format!("{names} did not move: the tasks start again where they were")).exit(Exit::Interrupted);
-                return Err(failure.fix("see where volumes are: cluster volume ls"));
+                let failure = Failure::usage(format!("canceled the move of {names}; the tasks will restart on their original node")).exit(Exit::Interrupted);
+                return Err(failure.fix("check the volumes' locations: cluster volume ls"));
             }
         };
         screen.close();
         outcome?;
         if !self.quiet {
-            print::words(&format!("ok  {names} moved to {}, and what uses it starts there", self.to));
+            print::words(&format!("ok  moved {names} to {}; the affected tasks are starting there", self.to));
         }
         Ok(())
     }
@@ -59,7 +66,8 @@ impl Move {
             let message = match said.message().await {
                 Ok(Some(message)) => message,
                 Err(status) if Failure::from(status.clone()).exit != Exit::Unavailable => return Err(status.into()),
-                // The leader may have gone, or have said why: the state knows how it ended.
+                // The leader may have failed or changed. The cluster state records how the move
+                // ended.
                 broken => return self.outcome(client, broken.err().map(Failure::from)).await,
             };
             if message.is_done {
@@ -75,10 +83,10 @@ impl Move {
         }
     }
 
-    /// How a move ended whose connection broke.
+    /// Polls the cluster state for the outcome of a move whose progress stream broke.
     async fn outcome(&self, client: &Client, why: Option<Failure>) -> Result<(), Failure> {
         let until = Instant::now() + OUTCOME;
-        let why = why.unwrap_or_else(|| Failure::new("E0503", "the connection to the managers broke").exit(Exit::Unavailable));
+        let why = why.unwrap_or_else(|| Failure::new("E0503", "lost the connection to the managers").exit(Exit::Unavailable));
         while Instant::now() < until {
             let mut moved = 0;
             for reference in &self.volumes {
@@ -87,7 +95,7 @@ impl Move {
                     Ok(view) if view.is_on(&self.to) => moved += 1,
                     Ok(view) => {
                         let again = format!("cluster volume move {} --to {}", self.volumes.join(" "), self.to);
-                        return Err(why.note(format!("{reference} is on {} as before", view.node_hostname)).fix(format!("again: {again}")));
+                        return Err(why.note(format!("{reference} is still on {}", view.node_hostname)).fix(format!("retry: {again}")));
                     }
                     Err(_) => break,
                 }
@@ -97,6 +105,6 @@ impl Move {
             }
             tokio::time::sleep(PAUSE).await;
         }
-        Err(why.fix("see where it is: cluster volume ls"))
+        Err(why.fix("check the volumes' locations: cluster volume ls"))
     }
 }

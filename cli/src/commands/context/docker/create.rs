@@ -1,4 +1,5 @@
-//! `cluster context docker create`.
+//! `cluster context docker create`: creates a context for the Docker CLI, optionally with a client
+//! certificate.
 
 use std::io::IsTerminal as _;
 use std::net::{IpAddr, TcpStream, ToSocketAddrs as _};
@@ -15,43 +16,54 @@ use super::store::{self, Context};
 use crate::print;
 use crate::render::age;
 
-/// Where docker's clients look for TLS.
+/// Docker's default port for TLS.
 const PORT: u16 = 2376;
-/// How long it is tried whether somebody listens there.
+/// The timeout for checking that the port accepts connections.
 const TRY: Duration = Duration::from_secs(1);
 
-/// Flags of `context docker create`.
+/// Arguments of `cluster context docker create`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Point the Docker CLI at the local daemon
+  cluster context docker create cluster
+  docker context use cluster
+
+  # Export a context with a client certificate, for another machine
+  cluster context docker create laptop --tls 10.0.0.1 --export > laptop.tar")]
 pub(crate) struct Create {
-    /// Name of the context, and of its certificate
+    /// Name of the context and its certificate
     #[arg(value_parser = store::name)]
     name: String,
-    /// Make a certificate for this host's port (`cluster daemon --docker-addr`), which the client reaches under this name or address
+    /// Issue a client certificate for this host's TLS port (see `cluster daemon --docker-addr`).
+    /// HOST is the name or address that the client connects to
     #[arg(long, value_name = "HOST[:PORT]", value_parser = address)]
     tls: Option<(String, u16)>,
-    /// What the certificate is good for: read, or full (when absent): as much as root on every host
+    /// Access level of the certificate: read, or full, which is equivalent to root on every node
+    /// [default: full]
     #[arg(long, value_name = "ACCESS", value_parser = ["read", "full"], hide_possible_values = true, requires = "tls")]
     docker_access: Option<String>,
-    /// For how long it is good, such as 12h or 90d; until it is revoked when absent
+    /// Lifetime of the certificate, such as 12h or 90d [default: until revoked]
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration, requires = "tls")]
     ttl: Option<Duration>,
-    /// Print the context for `docker context import NAME -` on another machine, instead of keeping it here
+    /// Write the context to standard output instead of saving it, for
+    /// `docker context import NAME -` on another machine
     #[arg(long)]
     export: bool,
 }
 
 impl Create {
-    /// A certificate whose context reaches nobody is taken back.
+    /// Creates the context. Revokes the new certificate if the context cannot be saved or exported.
     pub(super) fn run(self, place: &Place<'_>) -> Result<(), Failure> {
         if self.export && std::io::stdout().is_terminal() {
-            return Err(Failure::usage("--export prints an archive").fix("send it to a file, or into: docker context import NAME -"));
+            return Err(Failure::usage("refusing to write the context archive to a terminal").fix("redirect the output to a file, or pipe it to: docker context import NAME -"));
         }
         let Some((host, port)) = &self.tls else { return self.give(socket(&place.host)?, None) };
         let papers = self.certify(place, host)?;
         let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
         self.give(format!("tcp://{address}"), Some(papers)).inspect_err(|_| drop(place.clients(|clients| clients.revoke(&self.name))))?;
         if !address.to_socket_addrs().into_iter().flatten().any(|address| TcpStream::connect_timeout(&address, TRY).is_ok()) {
-            print::words(&format!("warning: from here nobody answers at {address}: the daemon needs --docker-addr 0.0.0.0:{port}"));
+            print::words(&format!("warning: cannot connect to {address} from this host; start the daemon with --docker-addr 0.0.0.0:{port}"));
         }
         Ok(())
     }
@@ -61,8 +73,8 @@ impl Create {
         let client =
             Client { name: name.clone(), host: host.to_owned(), read_only, created: now, expires: self.ttl.map(|ttl| now.plus(ttl)) };
         place.clients(|clients| clients.add(client))?.ok_or_else(|| {
-            let failure = Failure::new(code::NAME_TAKEN, format!("there is a certificate `{name}` already")).exit(Exit::Conflict);
-            failure.fix(format!("take another name, or end that one: cluster context docker revoke {name}")).note("Nothing was changed.")
+            let failure = Failure::new(code::NAME_TAKEN, format!("certificate `{name}` already exists")).exit(Exit::Conflict);
+            failure.fix(format!("choose another name, or revoke the certificate: cluster context docker revoke {name}")).note("Nothing was changed.")
         })
     }
 
@@ -72,23 +84,23 @@ impl Create {
             return print::bytes(&context.archive()?);
         }
         context.keep(&store::own()?)?;
-        print::words(&format!("ok  use it: docker context use {0}     or once: docker --context {0} COMMAND", self.name));
+        print::words(&format!("ok  context created. To switch to it: docker context use {0}\n    For a single command: docker --context {0} COMMAND", self.name));
         print::data(&format!("{}\n", self.name))
     }
 }
 
-/// Docker's way to the socket of a daemon.
+/// Returns the URL of a daemon's Docker API socket, in the form of `DOCKER_HOST`.
 fn socket(host: &Host) -> Result<String, Failure> {
     match host {
         Host::Socket(path) => Ok(format!("unix://{}", beside(path).display())),
         Host::Ssh(_) => Ok(format!("{host}{}", beside(DEFAULT_SOCKET.as_ref()).display())),
-        Host::Manager(address) => Err(Failure::usage(format!("docker cannot speak to the manager's port {address}"))
-            .fix("go through ssh: -H ssh://USER@HOST     or make a certificate on that host: --tls HOST")),
+        Host::Manager(address) => Err(Failure::usage(format!("the Docker CLI cannot connect to the manager port {address}"))
+            .fix("connect over ssh with -H ssh://USER@HOST, or run this command on that host with --tls HOST")),
     }
 }
 
 fn address(text: &str) -> Result<(String, u16), String> {
-    let wrong = || format!("`{text}` is not HOST[:PORT]");
+    let wrong = || format!("invalid address `{text}`: expected HOST[:PORT]");
     let address = text.strip_prefix("tcp://").unwrap_or(text);
     let (host, port) = match address.rsplit_once(':').filter(|(host, _)| !host.contains(':') || host.ends_with(']')) {
         Some((host, port)) => (host, port.parse().map_err(|_| wrong())?),

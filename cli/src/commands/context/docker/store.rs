@@ -1,4 +1,5 @@
-//! A context as docker has it: in its folder, or in the archive that `docker context import` takes.
+//! Writes contexts in Docker's formats: to its context store, or as an archive for
+//! `docker context import`.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -13,36 +14,37 @@ use serde_json::json;
 
 use crate::target::environment;
 
-/// See the module.
+/// A context for the Docker CLI.
 pub(super) struct Context<'a> {
     pub(super) name: &'a str,
-    /// As `DOCKER_HOST` would say it.
+    /// The endpoint, in the form of `DOCKER_HOST`.
     pub(super) host: String,
     pub(super) papers: Option<Papers>,
 }
 
-/// The folder with the contexts of whoever calls.
+/// Returns the directory of the current user's Docker contexts.
 pub(super) fn own() -> Result<PathBuf, Failure> {
     let folder = environment("DOCKER_CONFIG").or_else(|| environment("HOME").map(|home| format!("{home}/.docker")));
-    let missing = || Failure::usage("docker keeps its contexts below $DOCKER_CONFIG or $HOME, and neither is set");
+    let missing = || Failure::usage("cannot locate the Docker contexts: neither $DOCKER_CONFIG nor $HOME is set");
     folder.map(|folder| Path::new(&folder).join("contexts")).ok_or_else(missing)
 }
 
-/// A name that docker takes.
+/// Validates a context name by Docker's rules.
 pub(super) fn name(text: &str) -> Result<String, String> {
     let letters =
         text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "_.+-".contains(c));
-    let wrong = || "use 2 to 64 letters, digits, `_`, `.`, `+` and `-`, a letter or digit first; `default` is docker's own".to_owned();
+    let wrong = || "use 2 to 64 letters, digits, `_`, `.`, `+` or `-`, starting with a letter or digit; `default` is reserved".to_owned();
     (letters && (2..=64).contains(&text.len()) && text != "default").then(|| text.to_owned()).ok_or_else(wrong)
 }
 
 impl Context<'_> {
-    /// Writes it among the others. The file by which docker finds it comes last.
+    /// Saves the context in Docker's store. Writes `meta.json` last, because that file makes the
+    /// context visible to Docker.
     pub(super) fn keep(&self, contexts: &Path) -> Result<(), Failure> {
         let id: String = digest(&SHA256, self.name.as_bytes()).as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
         let (meta, tls) = (contexts.join("meta").join(&id).join("meta.json"), contexts.join("tls").join(&id).join("docker"));
         if meta.exists() {
-            let failure = Failure::new(code::NAME_TAKEN, format!("docker has a context `{}` already", self.name)).exit(Exit::Conflict);
+            let failure = Failure::new(code::NAME_TAKEN, format!("Docker context `{}` already exists", self.name)).exit(Exit::Conflict);
             return Err(failure.fix(format!("remove it first: docker context rm {}", self.name)).note("Nothing was changed."));
         }
         let mut files = self.pems().map(|(name, text)| (tls.join(name), text.to_owned())).chain([(meta, self.meta())]);
@@ -73,7 +75,7 @@ impl Context<'_> {
     }
 }
 
-/// For its owner alone.
+/// Writes a file that only its owner can access.
 fn write(path: &Path, text: &str) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(path))?;
     fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?.write_all(text.as_bytes())

@@ -1,4 +1,5 @@
-//! The files that go with a build: all of a folder but what `.dockerignore` leaves out, as a tar in pieces.
+//! Uploads the build context as a chunked tar archive, leaving out the files that `.dockerignore`
+//! excludes.
 
 use std::fs::{self, Metadata};
 use std::io::{self, Write};
@@ -12,22 +13,23 @@ use cluster_runtime::archive::{self, Listing};
 use tar::Builder;
 use tokio::sync::mpsc;
 
-/// Bytes of one message.
+/// The size of one chunk.
 const PIECE: usize = 512 << 10;
 
-/// Adds to an order what stands in its files.
+/// Adds the Dockerfile, the ignore patterns and the location of the context to a build request.
 pub(super) fn complete(order: pb::BuildOrder, folder: &Path, dockerfile: &Path) -> Result<pb::BuildOrder, Failure> {
     let text = |path: &Path| fs::read_to_string(path).map_err(|error| super::unreadable(path, &error));
     let ignored = ignored(folder, dockerfile)?;
     let dockerfile = if order.dockerfile.is_empty() { text(dockerfile)? } else { order.dockerfile };
-    let whole = fs::canonicalize(folder).map_err(|error| Failure::usage(format!("{} cannot be read: {error}", folder.display())))?;
+    let whole = fs::canonicalize(folder).map_err(|error| Failure::usage(format!("cannot read {}: {error}", folder.display())))?;
     let mark = archive::mark(&whole).unwrap_or_default();
-    // A name that is no text cannot be sent: the files are.
+    // A path that is not valid UTF-8 cannot be sent, so the files are uploaded instead.
     let folder = whole.to_str().unwrap_or_default().to_owned();
     Ok(pb::BuildOrder { dockerfile, ignored, folder, mark, compares: true, ..order })
 }
 
-/// Sends the files. With a list of those that the daemon has kept, only those that are others now.
+/// Uploads the context. If `kept` lists the files that the daemon has cached, only changed files
+/// are sent.
 pub(super) fn send(folder: &Path, ignored: &str, kept: Option<&[u8]>, to: &mpsc::Sender<pb::BuildImageRequest>) -> Result<(), Failure> {
     let mut files = Vec::new();
     let sent = find(folder, Path::new(""), &Ignored::read(ignored), &mut files).and_then(|()| {
@@ -37,13 +39,14 @@ pub(super) fn send(folder: &Path, ignored: &str, kept: Option<&[u8]>, to: &mpsc:
         pack(folder, &files, to)
     });
     match sent {
-        // The daemon has said why it takes no more.
+        // The daemon stopped reading, and its response contains the reason.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        sent => sent.map_err(|error| Failure::usage(format!("{} cannot be sent: {error}", folder.display()))),
+        sent => sent.map_err(|error| Failure::usage(format!("cannot upload the build context {}: {error}", folder.display()))),
     }
 }
 
-/// One beside the Dockerfile, with its name, is for that alone.
+/// Reads the ignore patterns. `<Dockerfile>.dockerignore` takes precedence over the context's
+/// `.dockerignore`.
 fn ignored(folder: &Path, dockerfile: &Path) -> Result<String, Failure> {
     let mut own = dockerfile.as_os_str().to_owned();
     own.push(".dockerignore");
@@ -51,13 +54,13 @@ fn ignored(folder: &Path, dockerfile: &Path) -> Result<String, Failure> {
         match fs::read_to_string(&path) {
             Ok(text) => return Ok(text),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(Failure::usage(format!("{} cannot be read: {error}", path.display()))),
+            Err(error) => return Err(Failure::usage(format!("cannot read {}: {error}", path.display()))),
         }
     }
     Ok(String::new())
 }
 
-/// All that goes with the build, each folder before what is in it.
+/// Collects the files of the context recursively, listing each directory before its contents.
 fn find(folder: &Path, path: &Path, ignored: &Ignored, files: &mut Vec<(PathBuf, Metadata)>) -> io::Result<()> {
     let mut names = fs::read_dir(folder.join(path))?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
     names.sort_unstable();
@@ -77,7 +80,7 @@ fn find(folder: &Path, path: &Path, ignored: &Ignored, files: &mut Vec<(PathBuf,
     Ok(())
 }
 
-/// Tells what there is, and leaves those files that the daemon has.
+/// Sends the listing of all files, then removes the ones that the daemon already has from `files`.
 fn spare(files: &mut Vec<(PathBuf, Metadata)>, kept: &Listing, to: &mpsc::Sender<pb::BuildImageRequest>) -> io::Result<()> {
     let (mut listing, now) = (Listing::default(), SystemTime::now());
     files.iter().for_each(|(path, what)| listing.add(path, what, now));

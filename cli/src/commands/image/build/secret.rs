@@ -1,4 +1,6 @@
-//! `--secret id=NAME,src=FILE` or `id=NAME,env=VARIABLE`, as docker writes them. A name alone is that of a variable, or else of a file.
+//! Parses `--secret id=NAME,src=FILE` and `--secret id=NAME,env=VARIABLE`, as in Docker. With only
+//! an ID, the secret is read from the environment variable of that name if it is set, and otherwise
+//! from the file of that name.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
@@ -6,7 +8,7 @@ use std::path::PathBuf;
 
 use cluster_client::Failure;
 
-/// A secret and where it is.
+/// The ID and source of a build secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Given {
     id: String,
@@ -23,10 +25,10 @@ impl Given {
                 Some(("src" | "source", value)) => source = Some(value.to_owned()),
                 Some(("env", value)) => variable = Some(value.to_owned()),
                 Some(("type", value @ ("file" | "env"))) => kind = Some(value),
-                _ => return Err(format!("`{option}` is not understood: write id=NAME,src=FILE or id=NAME,env=VARIABLE")),
+                _ => return Err(format!("invalid option `{option}`: expected id=NAME,src=FILE or id=NAME,env=VARIABLE")),
             }
         }
-        let id = id.filter(|id| !id.is_empty()).ok_or("it needs a name: id=NAME")?;
+        let id = id.filter(|id| !id.is_empty()).ok_or("id=NAME is required")?;
         if kind == Some("env") {
             variable = variable.or(source.take());
         }
@@ -37,14 +39,14 @@ impl Given {
         Ok(Self { id, file, variable: variable.map(OsString::from) })
     }
 
-    /// Its name and content.
+    /// Reads the secret and returns its ID and content.
     pub(super) fn read(&self) -> Result<(String, Vec<u8>), Failure> {
-        let missing = |what: String| Failure::usage(format!("the secret {} cannot be read: {what}", self.id));
+        let missing = |what: String| Failure::usage(format!("cannot read the secret {}: {what}", self.id));
         let content = match (&self.file, &self.variable) {
             (Some(file), _) => std::fs::read(file).map_err(|error| missing(format!("{}: {error}", file.display())))?,
             (None, variable) => {
                 let name = variable.clone().unwrap_or_default();
-                let value = std::env::var_os(&name).ok_or_else(|| missing(format!("{} is not set", name.display())))?;
+                let value = std::env::var_os(&name).ok_or_else(|| missing(format!("the environment variable {} is not set", name.display())))?;
                 value.into_vec()
             }
         };

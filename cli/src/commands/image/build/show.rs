@@ -1,4 +1,5 @@
-//! What is seen of a build: lines as docker's builder writes them, or on a terminal the steps that run now below those that are done.
+//! Displays build progress, either as plain lines in BuildKit's format or as a live view with the
+//! running steps below the finished ones.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
@@ -13,21 +14,21 @@ use serde_json::json;
 use crate::print;
 use crate::render::plain::plain;
 
-/// How progress is shown.
+/// The type of progress output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub(crate) enum Progress {
-    /// As a terminal wants it, or not.
+    /// Use tty on a terminal, and plain otherwise
     #[default]
     Auto,
-    /// A line for each thing that happens
+    /// Print one line per event
     Plain,
-    /// What runs now, drawn again and again
+    /// Show a live view of the running steps
     Tty,
-    /// An object for each thing that happens, on standard output
+    /// Print one JSON object per event to standard output
     Json,
 }
 
-/// Shows one build after the other.
+/// Displays the progress of one build at a time.
 pub(crate) enum Show {
     Quiet,
     Plain(Plain),
@@ -51,7 +52,7 @@ impl Show {
         matches!(self, Self::Json)
     }
 
-    /// Shows what happened.
+    /// Displays one build event.
     pub(crate) fn event(&mut self, event: &BuildImageResponse) -> Result<(), Failure> {
         match self {
             Self::Quiet => {}
@@ -66,7 +67,7 @@ impl Show {
         Ok(())
     }
 
-    /// Leaves the terminal as it was.
+    /// Clears the live view from the terminal.
     pub(crate) fn close(&self) {
         if let Self::Live(live) = self {
             let _ = live.all.clear();
@@ -78,16 +79,17 @@ fn seconds(milliseconds: u64) -> String {
     format!("{:.1}s", Duration::from_millis(milliseconds).as_secs_f64())
 }
 
-/// `#7 [stage 2/5] RUN …`, `#7 CACHED`, `#7 DONE 0.1s`
+/// Formats events as lines such as `#7 [stage 2/5] RUN …`, `#7 CACHED` and `#7 DONE 0.1s`.
 #[derive(Debug, Default)]
 pub(crate) struct Plain {
     titles: BTreeMap<u32, String>,
-    /// The step of the last line.
+    /// The step that printed the last line.
     last: u32,
 }
 
 impl Plain {
-    /// Where lines of several steps mix, a step says again which one it is.
+    /// Returns the lines for an event. Repeats the step's title when the output switches between
+    /// steps.
     fn lines(&mut self, event: &BuildImageResponse) -> Vec<String> {
         let BuildImageResponse { step, line, milliseconds, .. } = event;
         let mut lines = Vec::new();
@@ -110,7 +112,7 @@ impl Plain {
     }
 }
 
-/// A line for each step that runs, with the last thing that it said.
+/// A live view with one line per running step, showing its latest output.
 #[derive(Debug)]
 pub(crate) struct Live {
     all: MultiProgress,

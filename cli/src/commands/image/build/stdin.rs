@@ -1,4 +1,5 @@
-//! What to build from, when it comes through standard input: a tar of the folder, also packed, or a Dockerfile that needs no files.
+//! Reads a build context from standard input: a tar archive, optionally gzip-compressed, or a
+//! Dockerfile without a context.
 
 use std::io::{self, IsTerminal as _, Read};
 
@@ -7,16 +8,16 @@ use flate2::read::GzDecoder;
 use tar::Archive;
 use tempfile::TempDir;
 
-/// Where a tar says that it is one.
+/// The position of the `ustar` magic in a tar header.
 const MAGIC: std::ops::Range<usize> = 257..262;
 
-/// A folder with what was read. It is gone when dropped.
+/// Reads standard input into a temporary directory, which is removed on drop.
 pub(super) fn folder() -> Result<TempDir, Failure> {
     if io::stdin().is_terminal() {
-        return Err(Failure::usage("there is nothing to build from")
-            .fix("cluster image build - <Dockerfile     or: tar c . | cluster image build -"));
+        return Err(Failure::usage("expected a Dockerfile or a tar archive on standard input")
+            .fix("run `cluster image build - <Dockerfile` or `tar c . | cluster image build -`"));
     }
-    unpack(io::stdin().lock()).map_err(|error| Failure::usage(format!("standard input cannot be read: {error}")))
+    unpack(io::stdin().lock()).map_err(|error| Failure::usage(format!("cannot read standard input: {error}")))
 }
 
 fn unpack(mut input: impl Read) -> io::Result<TempDir> {
