@@ -1,26 +1,28 @@
-//! Single instructions for an image that is there already (`commit --change`): they change what it says of itself, and no file of it.
+//! Applies single instructions to an existing image, for `commit --change`. They change its
+//! configuration, but not its files.
 
 use crate::{Options, Problem, Recipe, Scene, Settings, Step};
 
-/// What an image says of itself after these instructions, one each.
+/// Applies `instructions`, one per string, and returns the resulting image configuration.
 ///
 /// # Errors
-/// The first one that cannot be, by its place as its line.
+/// Returns the first invalid instruction, with its 1-based position as the line number.
 pub fn change(settings: Settings, instructions: &[String]) -> Result<Settings, Problem> {
     if let Some(line) = instructions.iter().position(|text| text.trim().is_empty() || text.contains('\n')) {
-        return Err(Problem { line: line + 1, what: "one instruction is needed, such as CMD [\"sh\"]".to_owned() });
+        return Err(Problem { line: line + 1, what: "expected exactly one instruction, such as CMD [\"sh\"]".to_owned() });
     }
-    // The line of what it is made from, which is there already, is not the user's.
+    // Do not count the `FROM` line that is prepended below.
     let his = |problem: Problem| Problem { line: problem.line.saturating_sub(1).max(1), ..problem };
     let recipe = Recipe::read(&format!("FROM scratch\n{}", instructions.join("\n"))).map_err(his)?;
     if let Some(other) = recipe.stages.get(1) {
-        return Err(his(Problem { line: other.line, what: "FROM begins another image".to_owned() }));
+        return Err(his(Problem { line: other.line, what: "FROM is not allowed here".to_owned() }));
     }
     let mut scene = Scene::new(&recipe, &Options::default(), Some(settings))?;
     for instruction in recipe.stages.iter().flat_map(|stage| &stage.instructions) {
         let done = scene.take(instruction).map_err(his)?;
         if matches!(done.step, Step::Run(_) | Step::Copy(_)) {
-            let what = "it would change files: take CMD, ENTRYPOINT, ENV, EXPOSE, LABEL, ONBUILD, USER, VOLUME or WORKDIR".to_owned();
+            let what = "instructions that change files are not allowed here: use CMD, ENTRYPOINT, \
+             ENV, EXPOSE, LABEL, ONBUILD, USER, VOLUME or WORKDIR".to_owned();
             return Err(his(Problem { line: instruction.line, what }));
         }
     }
@@ -46,7 +48,7 @@ mod tests {
         assert_eq!((found.working_dir.as_str(), found.on_build), ("/srv/sub", vec!["RUN x".to_owned()]));
         assert_eq!(found.exposed_ports.into_keys().collect::<Vec<_>>(), ["53/udp", "80/tcp"]);
         assert_eq!((found.labels.len(), found.volumes.len()), (1, 1));
-        // As in a Dockerfile: arguments that were for another program go.
+        // As in a Dockerfile, a new ENTRYPOINT clears the inherited CMD.
         assert_eq!(changed(&["ENTRYPOINT [\"x\"]"]).unwrap().cmd, Vec::<String>::new());
     }
 

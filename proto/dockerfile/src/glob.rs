@@ -1,6 +1,7 @@
-//! Patterns of shells: `*` is any text, `?` any character, and `[a-c]` one of some.
+//! Shell glob patterns: `*` matches any string, `?` any character, and `[a-c]` any character in the
+//! class.
 
-/// Whether all of a text is as a pattern says.
+/// Returns true if `pattern` matches the whole of `text`.
 #[must_use]
 pub fn fits(pattern: &str, text: &str) -> bool {
     matches(&pattern.chars().collect::<Vec<_>>(), &text.chars().collect::<Vec<_>>())
@@ -15,7 +16,7 @@ pub(crate) fn matches(pattern: &[char], text: &[char]) -> bool {
         } else if let Some(length) = takes(&pattern[at..], text[place]) {
             (at, place) = (at + length, place + 1);
         } else if let Some((begin, taken)) = star {
-            // The last star takes one more.
+            // Backtrack, and let the last `*` match one more character.
             star = Some((begin, taken + 1));
             (at, place) = (begin + 1, taken + 1);
         } else {
@@ -25,7 +26,7 @@ pub(crate) fn matches(pattern: &[char], text: &[char]) -> bool {
     pattern[at..].iter().all(|left| *left == '*')
 }
 
-/// How much of a pattern a character uses up, if it is as the pattern begins.
+/// Returns the length of the pattern's first element if that element matches `character`.
 fn takes(pattern: &[char], character: char) -> Option<usize> {
     match pattern {
         ['?', ..] => Some(1),

@@ -1,17 +1,19 @@
-//! What stands in an image's history for each instruction, in the words of docker's builder: tools read them.
+//! Formats the image history entry of each instruction. The text matches BuildKit's, because tools
+//! parse it.
 
 use crate::instruction::Transfer;
 use crate::settings::Healthcheck;
 
-/// Values of arguments with such names are not for everybody who has the image.
+/// The value of a build argument is masked if its name contains one of these words, because anyone
+/// with the image can read its history.
 const PRIVATE: [&str; 5] = ["TOKEN", "PASSWORD", "PASSWD", "SECRET", "KEY"];
 
-/// `A=1 B=2` behind the name of an instruction.
+/// Formats an instruction with key-value pairs, such as `ENV A=1 B=2`.
 pub(crate) fn pairs<'a>(name: &str, pairs: impl IntoIterator<Item = &'a (String, String)>) -> String {
     pairs.into_iter().fold(name.to_owned(), |text, (key, value)| format!("{text} {key}={value}"))
 }
 
-/// Arguments as they are known from here on.
+/// Formats an `ARG` instruction with the effective values.
 pub(crate) fn arguments(arguments: &[(String, Option<String>)]) -> String {
     let shown = |(name, value): &(String, Option<String>)| match value {
         Some(value) => format!(" {name}={}", masked(name, value)),
@@ -20,7 +22,7 @@ pub(crate) fn arguments(arguments: &[(String, Option<String>)]) -> String {
     format!("ARG{}", arguments.iter().map(shown).collect::<String>())
 }
 
-/// A command that ran, with the arguments that it knew.
+/// Formats a `RUN` instruction with the build arguments in scope.
 pub(crate) fn run(arguments: &[(String, String)], command: &[String]) -> String {
     let known = arguments.iter().map(|(name, value)| format!("{name}={} ", masked(name, value))).collect::<String>();
     let known = if arguments.is_empty() { known } else { format!("|{} {known}", arguments.len()) };
@@ -32,18 +34,19 @@ fn masked<'a>(name: &str, value: &'a str) -> &'a str {
     if PRIVATE.iter().any(|word| name.contains(word)) { "***" } else { value }
 }
 
-/// `CMD ["a" "b c"]`.
+/// Formats an instruction with a quoted list, such as `CMD ["a" "b c"]`.
 pub(crate) fn quoted(name: &str, words: &[String]) -> String {
     let words: Vec<String> = words.iter().map(|word| format!("{word:?}").replace("\\'", "'")).collect();
     format!("{name} [{}]", words.join(" "))
 }
 
-/// `EXPOSE [80/tcp]`.
+/// Formats an instruction with an unquoted list, such as `EXPOSE [80/tcp]`.
 pub(crate) fn listed<'a>(name: &str, words: impl IntoIterator<Item = &'a String>) -> String {
     format!("{name} [{}]", words.into_iter().cloned().collect::<Vec<_>>().join(" "))
 }
 
-/// `sources` and `target` with their variables replaced.
+/// Formats a `COPY` or `ADD` instruction. Variables in `sources` and `target` must already be
+/// expanded.
 pub(crate) fn transfer(transfer: &Transfer, owner: Option<&String>, mode: Option<&String>, sources: &[String], target: &str) -> String {
     let mut text = if transfer.is_add { "ADD" } else { "COPY" }.to_owned();
     let parents = transfer.flags.iter().any(|(name, value)| name == "parents" && value == "true").then(String::new);
@@ -53,7 +56,7 @@ pub(crate) fn transfer(transfer: &Transfer, owner: Option<&String>, mode: Option
     format!("{text} {} {target} # buildkit", sources.join(" "))
 }
 
-/// `HEALTHCHECK {Test:[CMD a] Interval:5s …}`.
+/// Formats a health check, such as `HEALTHCHECK {Test:[CMD a] Interval:5s …}`.
 pub(crate) fn healthcheck(check: &Healthcheck) -> String {
     let Healthcheck { test, interval, timeout, start_period, start_interval, retries } = check;
     let [interval, timeout, period, start] = [interval, timeout, start_period, start_interval].map(|time| duration(*time));
@@ -63,7 +66,7 @@ pub(crate) fn healthcheck(check: &Healthcheck) -> String {
     )
 }
 
-/// Nanoseconds as Go writes them: `1m0s`, `500ms`.
+/// Formats nanoseconds like Go's `time.Duration`, such as `1m0s` or `500ms`.
 fn duration(nanoseconds: i64) -> String {
     let part = |whole: i64, unit: i64| {
         let digits = format!("{}.{:09}", whole / unit, whole % unit * (1_000_000_000 / unit));

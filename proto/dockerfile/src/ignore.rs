@@ -1,8 +1,8 @@
-//! `.dockerignore`: which files of a folder are none of its context.
+//! Parses `.dockerignore` files, which exclude files from the build context.
 
 use crate::glob::fits;
 
-/// The lines of such a file.
+/// The patterns of a `.dockerignore` file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Ignored(Vec<Line>);
 
@@ -13,14 +13,15 @@ struct Line {
 }
 
 impl Ignored {
-    /// Reads the file. What is no pattern is a comment.
+    /// Parses the file, skipping comments and empty lines.
     #[must_use]
     pub fn read(text: &str) -> Self {
         let lines = text.strip_prefix('\u{feff}').unwrap_or(text).lines();
         Self(lines.filter(|line| !line.starts_with('#')).filter_map(line).collect())
     }
 
-    /// Whether a path, from the folder on, is left out. The last line that fits it, or a folder above it, counts.
+    /// Returns true if a path, relative to the context, is excluded. The last pattern that matches
+    /// the path or one of its parent directories wins.
     #[must_use]
     pub fn has(&self, path: &str) -> bool {
         let parts: Vec<&str> = path.split('/').collect();
@@ -28,7 +29,7 @@ impl Ignored {
         self.0.iter().rfind(fits).is_some_and(|line| !line.brings_back)
     }
 
-    /// Whether something below a folder that is left out may be brought back.
+    /// Returns true if a `!` pattern could re-include something below an excluded directory.
     #[must_use]
     pub fn may_hold(&self, folder: &str) -> bool {
         let parts: Vec<&str> = folder.split('/').collect();
@@ -55,7 +56,8 @@ fn line(text: &str) -> Option<Line> {
     (!parts.is_empty()).then_some(Line { brings_back, parts })
 }
 
-/// `**` is any number of folders, and at the end all that is in them.
+/// Matches path components against a pattern. `**` matches any number of directories; at the end of
+/// a pattern, it matches everything below.
 fn is_at(pattern: &[String], path: &[&str]) -> bool {
     match (pattern, path) {
         ([], []) => true,

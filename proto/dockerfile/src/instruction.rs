@@ -1,88 +1,89 @@
-//! One instruction: its flags and what stands behind them, with variables not yet replaced.
+//! Parses one instruction into its flags and arguments. Variables are not expanded yet.
 
 use crate::problem::Problem;
 use crate::text::{Heredoc, Line};
 use crate::words;
 
-/// An instruction with its place.
+/// A parsed instruction and its location.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Instruction {
-    /// The line where it begins, from 1.
+    /// The 1-based line on which the instruction starts.
     pub line: usize,
-    /// Its text.
+    /// The source text.
     pub text: String,
-    /// What it asks for.
+    /// The type and arguments of the instruction.
     pub kind: Kind,
 }
 
 impl Instruction {
-    /// Whether it works on the files, and not only on what the image says.
+    /// Returns true if the instruction affects the file system, and not only the image
+    /// configuration.
     #[must_use]
     pub fn is_step(&self) -> bool {
         matches!(self.kind, Kind::Run(..) | Kind::Copy(_) | Kind::Workdir(_))
     }
 }
 
-/// What an instruction asks for.
+/// The type of an instruction, with its arguments.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Kind {
-    /// Names that `--build-arg` can set, with their defaults.
+    /// `ARG`: build arguments that `--build-arg` can set, with their defaults.
     Arg(Vec<(String, Option<String>)>),
-    /// The command.
+    /// `CMD`: the default command.
     Cmd(Command),
-    /// Files of the context, another stage or image, or the text itself.
+    /// `COPY` or `ADD`: copies files from the context, another stage, an image or a heredoc.
     Copy(Transfer),
-    /// What the command is given to.
+    /// `ENTRYPOINT`: the program that receives the command as its arguments.
     Entrypoint(Command),
-    /// Variables of the image.
+    /// `ENV`: environment variables.
     Env(Vec<(String, String)>),
-    /// Ports.
+    /// `EXPOSE`: exposed ports.
     Expose(Vec<String>),
-    /// The beginning of a stage: image, name, platform.
+    /// `FROM`: starts a stage. Holds the base image, the stage name and the platform.
     From(String, Option<String>, Option<String>),
-    /// Flags and command of the check; none takes it away.
+    /// `HEALTHCHECK`: the flags and the command. `None` disables the health check.
     Healthcheck(Vec<(String, String)>, Option<Command>),
-    /// Labels of the image.
+    /// `LABEL`: image labels.
     Label(Vec<(String, String)>),
-    /// Who made it.
+    /// `MAINTAINER`: the author.
     Maintainer(String),
-    /// An instruction for images made from this one.
+    /// `ONBUILD`: an instruction to run in builds that are based on this image.
     Onbuild(String),
-    /// A command that is run now.
+    /// `RUN`: a command to run during the build, with its flags and heredocs.
     Run(Vec<(String, String)>, Command, Vec<Heredoc>),
-    /// What runs commands that are one text.
+    /// `SHELL`: the shell for commands in shell form.
     Shell(Vec<String>),
-    /// How it is asked to stop.
+    /// `STOPSIGNAL`: the signal that stops the container.
     Stopsignal(String),
-    /// Who runs it.
+    /// `USER`: the user that commands run as.
     User(String),
-    /// Paths that want a volume.
+    /// `VOLUME`: mount points for volumes.
     Volume(Vec<String>),
-    /// Where it runs.
+    /// `WORKDIR`: the working directory.
     Workdir(String),
 }
 
-/// A command line, or a text for a shell.
+/// A command in exec form or shell form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
-    /// `["a", "b"]`
+    /// The exec form, such as `["a", "b"]`.
     Exec(Vec<String>),
-    /// `a b`
+    /// The shell form, such as `a b`.
     Shell(String),
 }
 
-/// `COPY` or `ADD`.
+/// A `COPY` or `ADD` instruction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transfer {
-    /// `ADD` also fetches and unpacks.
+    /// Whether this is `ADD`, which also downloads URLs and extracts archives.
     pub is_add: bool,
-    /// `--chown=app` and the like.
+    /// Flags such as `--chown=app`.
     pub flags: Vec<(String, String)>,
-    /// Paths, patterns, or words that stand for a heredoc.
+    /// The source paths, patterns or heredoc markers.
     pub sources: Vec<String>,
-    /// Where to.
+    /// The destination path.
     pub target: String,
-    /// Files that stand in the Dockerfile.
+    /// The files that are defined inline as heredocs.
     pub heredocs: Vec<Heredoc>,
 }
 
@@ -107,10 +108,10 @@ const NAMES: [&str; 18] = [
     "WORKDIR",
 ];
 
-/// Instructions that know flags.
+/// The instructions that accept flags.
 const TAKE_FLAGS: [&str; 5] = ["ADD", "COPY", "FROM", "HEALTHCHECK", "RUN"];
 
-/// Reads a line.
+/// Parses a logical line as an instruction.
 pub(crate) fn read(line: Line, escape: char) -> Result<Instruction, Problem> {
     let (name, rest) = line.text.split_once(char::is_whitespace).unwrap_or((&line.text, ""));
     let (name, mut rest) = (name.to_ascii_uppercase(), rest.trim());
@@ -121,7 +122,7 @@ pub(crate) fn read(line: Line, escape: char) -> Result<Instruction, Problem> {
 
 fn kind(name: &str, flags: Vec<(String, String)>, rest: &str, heredocs: Vec<Heredoc>, escape: char) -> Result<Kind, String> {
     if rest.is_empty() && NAMES.contains(&name) {
-        return Err(format!("{name} needs something behind it"));
+        return Err(format!("{name} requires at least one argument"));
     }
     let flag = |name: &str| flags.iter().find(|(flag, _)| flag == name).map(|(_, value)| value.clone());
     Ok(match name {
@@ -139,7 +140,7 @@ fn kind(name: &str, flags: Vec<(String, String)>, rest: &str, heredocs: Vec<Here
         "RUN" => Kind::Run(flags, command(rest)?, heredocs),
         "SHELL" => match command(rest)? {
             Command::Exec(words) if !words.is_empty() => Kind::Shell(words),
-            Command::Exec(_) | Command::Shell(_) => return Err("SHELL is written [\"program\", \"flag\"]".to_owned()),
+            Command::Exec(_) | Command::Shell(_) => return Err("SHELL requires a JSON array, such as [\"/bin/sh\", \"-c\"]".to_owned()),
         },
         "STOPSIGNAL" => Kind::Stopsignal(rest.to_owned()),
         "USER" => Kind::User(rest.to_owned()),
@@ -152,10 +153,10 @@ fn kind(name: &str, flags: Vec<(String, String)>, rest: &str, heredocs: Vec<Here
 fn unknown(name: &str) -> String {
     let nearest = NAMES.into_iter().map(|known| (strsim::damerau_levenshtein(known, name), known)).min();
     let meant = nearest.filter(|(steps, _)| *steps <= 2).map(|(_, known)| format!(": did you mean {known}?")).unwrap_or_default();
-    format!("there is no instruction {name}{meant}")
+    format!("unknown instruction {name}{meant}")
 }
 
-/// `--name=value` before all else; one without a value is `true`.
+/// Consumes the leading `--name=value` flags from `rest`. A flag without a value is `true`.
 fn flags(rest: &mut &str, escape: char) -> Vec<(String, String)> {
     let mut flags = Vec::new();
     while let Some(word) = words::split(rest, escape).first().and_then(|word| word.strip_prefix("--")) {
@@ -169,13 +170,13 @@ fn flags(rest: &mut &str, escape: char) -> Vec<(String, String)> {
     flags
 }
 
-/// An array of JSON is a command line, all else is for a shell.
+/// Parses a JSON array as the exec form, and anything else as the shell form.
 fn command(text: &str) -> Result<Command, String> {
     match serde_json::from_str::<Vec<serde_json::Value>>(text) {
         Err(_) => Ok(Command::Shell(text.to_owned())),
         Ok(values) => {
             let words = values.iter().map(|value| value.as_str().map(str::to_owned)).collect::<Option<Vec<_>>>();
-            words.map(Command::Exec).ok_or_else(|| "an array of a command has strings alone".to_owned())
+            words.map(Command::Exec).ok_or_else(|| "a JSON array in an instruction may contain only strings".to_owned())
         }
     }
 }
@@ -191,15 +192,15 @@ fn argument(word: &str) -> (String, Option<String>) {
     word.split_once('=').map_or_else(|| (word.to_owned(), None), |(name, value)| (name.to_owned(), Some(value.to_owned())))
 }
 
-/// `A=1 B=2`, or of old `A all the rest`.
+/// Parses `A=1 B=2`, or the legacy form `A rest of the line`.
 fn pairs(text: &str, escape: char) -> Result<Vec<(String, String)>, String> {
     let words = words::split(text, escape);
     if !words[0].contains('=') {
-        let (name, value) = text.split_once(char::is_whitespace).ok_or_else(|| format!("{text} has no value: write {text}=VALUE"))?;
+        let (name, value) = text.split_once(char::is_whitespace).ok_or_else(|| format!("{text} has no value: use {text}=VALUE"))?;
         return Ok(vec![(name.to_owned(), value.trim_start().to_owned())]);
     }
     let pair = |word: &&str| {
-        let missing = || format!("\"{word}\" has no =: write NAME=VALUE, and quotes around a value with blanks");
+        let missing = || format!("missing = in \"{word}\": use NAME=VALUE, and quote values that contain spaces");
         word.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())).ok_or_else(missing)
     };
     words.iter().map(pair).collect()
@@ -212,11 +213,11 @@ fn from(words: &[&str], platform: Option<String>) -> Result<Kind, String> {
             let name = name.to_ascii_lowercase();
             let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_.".contains(c);
             if !name.starts_with(|c: char| c.is_ascii_lowercase()) || !name.chars().all(is_plain) {
-                return Err(format!("a stage cannot be called {name}: begin with a letter, and use letters, digits and - _ ."));
+                return Err(format!("invalid stage name {name}: it must start with a letter and contain only letters, digits, `-`, `_` and `.`"));
             }
             Ok(Kind::From((*image).to_owned(), Some(name), platform))
         }
-        _ => Err("FROM is written FROM IMAGE, or FROM IMAGE AS NAME".to_owned()),
+        _ => Err("expected FROM IMAGE or FROM IMAGE AS NAME".to_owned()),
     }
 }
 
@@ -225,14 +226,14 @@ fn healthcheck(flags: Vec<(String, String)>, rest: &str) -> Result<Kind, String>
     match word.to_ascii_uppercase().as_str() {
         "NONE" if rest.is_empty() => Ok(Kind::Healthcheck(flags, None)),
         "CMD" if !rest.trim().is_empty() => Ok(Kind::Healthcheck(flags, Some(command(rest.trim())?))),
-        _ => Err("HEALTHCHECK is written HEALTHCHECK CMD COMMAND, or HEALTHCHECK NONE".to_owned()),
+        _ => Err("expected HEALTHCHECK CMD COMMAND or HEALTHCHECK NONE".to_owned()),
     }
 }
 
 fn onbuild(rest: &str) -> Result<String, String> {
     let name = rest.split_whitespace().next().unwrap_or_default().to_ascii_uppercase();
     match name.as_str() {
-        "ONBUILD" | "FROM" | "MAINTAINER" => Err(format!("{name} cannot stand behind ONBUILD")),
+        "ONBUILD" | "FROM" | "MAINTAINER" => Err(format!("{name} is not allowed as an ONBUILD trigger")),
         _ => Ok(rest.to_owned()),
     }
 }
@@ -243,6 +244,6 @@ fn transfer(is_add: bool, flags: Vec<(String, String)>, rest: &str, heredocs: Ve
         Command::Shell(text) => words::split(&text, escape).into_iter().map(str::to_owned).collect(),
     };
     let name = if is_add { "ADD" } else { "COPY" };
-    let target = sources.pop().filter(|_| !sources.is_empty()).ok_or_else(|| format!("{name} needs a source and a target"))?;
+    let target = sources.pop().filter(|_| !sources.is_empty()).ok_or_else(|| format!("{name} requires a source and a destination"))?;
     Ok(Kind::Copy(Transfer { is_add, flags, sources, target, heredocs }))
 }

@@ -1,8 +1,10 @@
-//! What a step's result depends on, as one digest: a step with a key that was seen before need not run again.
+//! Build cache keys. A key is a digest of everything that a step's result depends on, so a step
+//! with a known key does not need to run again.
 //!
-//! The files below a step count by the steps that made them and by what came of these. Files that are copied count by what they are ([`Listing`]), so
-//! a stage that ran again with the same output changes nothing for those that copy from it. Settings count where a command sees them. Called by the
-//! builder.
+//! A key covers the layers below a step through the keys and results of the steps that produced
+//! them. Copied files are hashed by content ([`FileSetHasher`]), so a stage that runs again with
+//! the same output does not invalidate the stages that copy from it. The image configuration is
+//! included only where a command can observe it.
 
 use sha2::{Digest, Sha256};
 
@@ -10,32 +12,32 @@ use crate::loan::{Lent, Loan};
 use crate::scene::{Copy, Run};
 use crate::settings::Settings;
 
-/// The files of a stage so far, or a step on them.
+/// The cache key of a step, or of a stage's file system so far.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(String);
 
-/// A file that is copied.
+/// The attributes of a copied file that contribute to a cache key.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct File<'a> {
-    /// Its path, from what was named on.
+    /// The path, relative to the copy source.
     pub path: &'a [u8],
-    /// What it is and who may do what with it, as the kernel writes it.
+    /// The file type and permissions, as in `st_mode`.
     pub mode: u32,
-    /// Who owns it, where that is kept.
+    /// The UID and GID, if the copy preserves them.
     pub owner: Option<(u32, u32)>,
-    /// Its device, when it is one.
+    /// The device number, for a device file.
     pub device: u64,
-    /// What it says or, of a link, where it leads; a long one by its digest.
+    /// The content of a file or the target of a symlink. Large content is passed as its digest.
     pub content: &'a [u8],
-    /// `security.capability`
+    /// The `security.capability` extended attribute.
     pub capability: &'a [u8],
 }
 
-/// Takes files in, in their order.
+/// Hashes a sequence of files. The order matters.
 #[derive(Debug, Clone, Default)]
 pub struct Listing(Words);
 
-/// Each word counts with its length, so that no two lists of words are the same.
+/// Hashes length-prefixed fields, so that different lists of fields never produce the same input.
 #[derive(Debug, Clone, Default)]
 struct Words(Sha256);
 
@@ -63,14 +65,14 @@ impl Words {
 }
 
 impl Listing {
-    /// The next file.
+    /// Adds the next file.
     pub fn add(&mut self, file: &File<'_>) {
         let File { path, mode, owner, device, content, capability } = file;
         let numbers = format!("{mode} {owner:?} {device}");
         self.0 = std::mem::take(&mut self.0).say(path).say(numbers).say(content).say(capability);
     }
 
-    /// The digest of all.
+    /// Returns the digest of all added files.
     #[must_use]
     pub fn digest(self) -> String {
         self.0.digest()
@@ -78,34 +80,36 @@ impl Listing {
 }
 
 impl Key {
-    /// `sha256:` and 64 digits.
+    /// Returns the key as `sha256:` followed by 64 hex digits.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// The beginning of a stage: the digests of its layers, and what holds for the whole build.
+    /// Returns the key at the start of a stage, from the digests of its base layers and the
+    /// build-wide settings.
     #[must_use]
     pub fn begin(platform: &str, latest: Option<i64>, layers: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Self {
         Words::default().say("stage").say(platform).say(format!("{latest:?}")).list(layers).key()
     }
 
-    /// The files after a step that made a layer.
+    /// Returns the key of the file system after a step that produced `layer`.
     #[must_use]
     pub fn made(&self, layer: &str) -> Self {
         Words::default().say("made").say(&self.0).say(layer).key()
     }
 
-    /// A folder that has to be there, and whose it becomes.
+    /// Returns the key of a `WORKDIR` step that creates `path`, owned by `user`.
     #[must_use]
     pub fn workdir(&self, path: &str, user: &str) -> Self {
         Words::default().say("workdir").say(&self.0).say(path).say(user).key()
     }
 
-    /// A command. `seen` are the digests of the files wherever it is lent some ([`Loan::files`]).
+    /// Returns the key of a `RUN` step. `seen` holds the digests of the mounted files
+    /// ([`RunMount::files`]).
     #[must_use]
     pub fn run(&self, run: &Run, settings: &Settings, seen: &[String]) -> Self {
-        // A script counts by its text, not by the name that it has for a while.
+        // Hash a script by its content, not by its temporary path.
         let (command, script) = match &run.script {
             Some((path, text)) => (run.command.iter().filter(|word| *word != path).collect(), text.as_str()),
             None => (run.command.iter().collect::<Vec<_>>(), ""),
@@ -121,7 +125,8 @@ impl Key {
             .key()
     }
 
-    /// Files that come in, which `files` is the digest of. Those that know nothing of what is below them count alone.
+    /// Returns the key of a `COPY` or `ADD` step whose source files have the digest `files`. With
+    /// `--link`, the key does not depend on the layers below.
     #[must_use]
     pub fn copy(&self, copy: &Copy, files: &str) -> Self {
         let below = if copy.is_alone() { "" } else { self.as_str() };
@@ -135,13 +140,13 @@ impl Key {
 }
 
 impl Copy {
-    /// Whether its layer knows nothing of those below.
+    /// Returns true if `--link` is set, which makes the layer independent of the layers below.
     #[must_use]
     pub fn is_alone(&self) -> bool {
         self.has("link")
     }
 
-    /// Whether files keep the folders above them.
+    /// Returns true if `--parents` is set, which preserves the parent directories of the sources.
     #[must_use]
     pub fn has_parents(&self) -> bool {
         self.has("parents")
@@ -151,14 +156,16 @@ impl Copy {
         self.transfer.flags.iter().any(|(flag, value)| flag == name && value == "true")
     }
 
-    /// Whether all files get one mode, whichever they have.
+    /// Returns true if `--chmod` is numeric, which gives all files the same mode regardless of
+    /// their own.
     #[must_use]
     pub fn sets_modes(&self) -> bool {
         self.mode.as_ref().is_some_and(|mode| mode.bytes().all(|digit| digit.is_ascii_digit()))
     }
 }
 
-/// What counts of what a command is lent. Files count by what they are. What is in a cache or a secret does not.
+/// Returns the part of a mount that contributes to the key. Mounted files are hashed separately,
+/// and the contents of caches and secrets are excluded.
 fn known(loan: &Loan) -> String {
     let (kind, variable) = match &loan.what {
         Lent::Cache(..) => ("cache", None),

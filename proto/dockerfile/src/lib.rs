@@ -1,7 +1,8 @@
-//! Dockerfiles: from their text to what is to be done, step by step, and to what the image will say of itself.
+//! Parses Dockerfiles and evaluates them into build steps and an image configuration.
 //!
-//! It reads no file, runs nothing, and knows of an image only what it is told. Called by the builder of a node: [`Recipe`] is the file,
-//! [`Scene`] goes through the instructions of one stage.
+//! The crate does no I/O: it reads no files and runs no commands, and the caller supplies the
+//! configuration of base images. The builder on a node uses [`Dockerfile`] to parse a file and
+//! [`StageState`] to evaluate the instructions of one stage.
 
 mod change;
 mod glob;

@@ -1,22 +1,23 @@
-//! `RUN --mount`: what a command finds at a place for as long as it runs.
+//! Parses `RUN --mount`, which mounts files for the duration of one command.
 
 use cluster_types::bytes::parse_bytes;
 
 use crate::scene::joined;
 
-/// One of them.
+/// One mount of a `RUN` instruction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Loan {
-    /// Where, as an absolute path. A secret that is a variable alone has no place.
+    /// The absolute mount point. `None` for a secret that is exposed only as an environment
+    /// variable.
     pub target: Option<String>,
-    /// Whether the command cannot write there.
+    /// Whether the mount is read-only.
     pub read_only: bool,
-    /// What is there.
+    /// The type of the mount and its options.
     pub what: Lent,
 }
 
 impl Loan {
-    /// The files that it begins with.
+    /// Returns the source of the mount's initial files, if any.
     #[must_use]
     pub fn files(&self) -> Option<&Files> {
         match &self.what {
@@ -26,64 +27,65 @@ impl Loan {
     }
 }
 
-/// What a command is lent.
+/// The type of a `RUN` mount, with its options.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Lent {
-    /// A folder that outlives the build, for those who name it alike. It begins with some files, or empty.
+    /// A directory that persists across builds and is shared by mounts with the same ID. It starts
+    /// empty or with the given files.
     Cache(String, Sharing, Option<Files>, Owned),
-    /// Files of the context, a stage or an image. What is written is lost.
+    /// A bind mount from the context, a stage or an image. Writes are discarded.
     Files(Files),
-    /// Memory, so many bytes at most.
+    /// A tmpfs, with an optional size limit in bytes.
     Memory(Option<u64>),
-    /// What the caller keeps for himself.
+    /// A secret that the client supplies.
     Secret(Secret),
 }
 
-/// Files of somewhere else.
+/// The source of mounted files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Files {
-    /// A stage or an image; the context when absent.
+    /// The stage or image, or `None` for the build context.
     pub from: Option<String>,
-    /// The path there.
+    /// The path within the source.
     pub source: String,
 }
 
-/// Who may use a folder at the same time.
+/// How concurrent builds share a cache mount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Sharing {
-    /// Everybody.
+    /// All builds use the directory at the same time.
     Shared,
-    /// One; others get another folder.
+    /// One build uses the directory, and the others get a separate one.
     Private,
-    /// One; others wait.
+    /// One build uses the directory, and the others wait.
     Locked,
 }
 
-/// A password or the like.
+/// A secret mount.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Secret {
-    /// Its name for the caller.
+    /// The ID under which the client supplies the secret.
     pub id: String,
-    /// Whether nothing runs without it.
+    /// Whether the step fails if the secret is missing.
     pub is_required: bool,
-    /// The variable that it is in.
+    /// The environment variable that receives the secret.
     pub variable: Option<String>,
-    /// Whose the file is.
+    /// The mode and owner of the file.
     pub owned: Owned,
 }
 
-/// Mode and owner.
+/// The mode and owner of a mounted file or directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Owned {
-    /// Permission bits.
+    /// The permission bits.
     pub mode: u32,
-    /// User.
+    /// The user ID.
     pub uid: u32,
-    /// Group.
+    /// The group ID.
     pub gid: u32,
 }
 
-/// Options, with the kinds that know them.
+/// Each option, with the mount types that accept it.
 const OPTIONS: [(&str, &[&str]); 14] = [
     ("type", &["bind", "cache", "tmpfs", "secret"]),
     ("target", &["bind", "cache", "tmpfs", "secret"]),
@@ -100,18 +102,19 @@ const OPTIONS: [(&str, &[&str]); 14] = [
     ("required", &["secret"]),
     ("env", &["secret"]),
 ];
-/// Other words for some of them.
+/// Alternative option names, each with its canonical name.
 const SYNONYMS: [(&str, &str); 5] =
     [("dst", "target"), ("destination", "target"), ("src", "source"), ("ro", "readonly"), ("rw", "readwrite")];
 
-/// Reads `type=cache,target=/x`. Relative targets begin at `dir`.
+/// Parses a mount such as `type=cache,target=/x`. A relative target is resolved against `dir`.
 pub(crate) fn read(text: &str, dir: &str, replaced: &dyn Fn(&str) -> Result<String, String>) -> Result<Loan, String> {
     let mut options = Vec::new();
     for option in text.split(',').filter(|option| !option.trim().is_empty()) {
         let (key, value) = option.trim().split_once('=').unwrap_or((option.trim(), "true"));
         let key = key.to_ascii_lowercase();
         let key = SYNONYMS.iter().find(|(other, _)| *other == key).map_or(key, |(_, key)| (*key).to_owned());
-        // A stage has to be known before anything is.
+        // `from` is not expanded, because stage dependencies are resolved before variables have
+        // values.
         let value = if key == "from" { value.to_owned() } else { replaced(value)? };
         options.push((key, value));
     }
@@ -119,7 +122,7 @@ pub(crate) fn read(text: &str, dir: &str, replaced: &dyn Fn(&str) -> Result<Stri
     let kind = given.text("type").unwrap_or("bind");
     given.check(kind)?;
     let target = given.text("target").map(|target| joined(dir, target));
-    let needed = || target.clone().filter(|target| target != "/").ok_or_else(|| format!("a mount of type {kind} needs target=PATH"));
+    let needed = || target.clone().filter(|target| target != "/").ok_or_else(|| format!("a mount of type {kind} requires target=PATH"));
     let files = || Files { from: given.text("from").map(str::to_owned), source: given.text("source").unwrap_or("/").to_owned() };
     let is_read_only = given.flag("readonly")?;
     Ok(match kind {
@@ -139,11 +142,11 @@ pub(crate) fn read(text: &str, dir: &str, replaced: &dyn Fn(&str) -> Result<Stri
     })
 }
 
-/// What stands there, by name.
+/// The key-value options of a mount.
 struct Given(Vec<(String, String)>);
 
 impl Given {
-    /// The last one counts.
+    /// Returns the value of an option. If it is repeated, the last value wins.
     fn text(&self, key: &str) -> Option<&str> {
         self.0.iter().rfind(|(known, _)| known == key).map(|(_, value)| value.as_str())
     }
@@ -151,12 +154,12 @@ impl Given {
     fn check(&self, kind: &str) -> Result<(), String> {
         match kind {
             "bind" | "cache" | "tmpfs" | "secret" => {}
-            "ssh" => return Err("mounts of type ssh are not there: give the key as a secret, or ADD the repository".to_owned()),
-            other => return Err(format!("there is no mount of type {other}: there are bind, cache, secret and tmpfs")),
+            "ssh" => return Err("ssh mounts are not supported: pass the key as a secret, or ADD the repository".to_owned()),
+            other => return Err(format!("unknown mount type {other}: expected bind, cache, secret or tmpfs")),
         }
         let is_known = |key: &str| OPTIONS.iter().any(|(name, kinds)| *name == key && kinds.contains(&kind));
         match self.0.iter().find(|(key, _)| !is_known(key)) {
-            Some((key, _)) => Err(format!("a mount of type {kind} has no option {key}")),
+            Some((key, _)) => Err(format!("unknown option {key} for a mount of type {kind}")),
             None => Ok(()),
         }
     }
@@ -165,12 +168,12 @@ impl Given {
         match self.text(key).map(str::to_ascii_lowercase).as_deref() {
             None | Some("false" | "0") => Ok(false),
             Some("true" | "1") => Ok(true),
-            Some(other) => Err(format!("{key}={other}: it is true or false")),
+            Some(other) => Err(format!("invalid {key}={other}: expected true or false")),
         }
     }
 
     fn number(&self, key: &str, radix: u32, usual: u32) -> Result<u32, String> {
-        let read = |text| u32::from_str_radix(text, radix).map_err(|_| format!("{key}={text} is no number"));
+        let read = |text| u32::from_str_radix(text, radix).map_err(|_| format!("invalid {key}={text}: expected a number"));
         self.text(key).map_or(Ok(usual), read)
     }
 
@@ -184,15 +187,16 @@ impl Given {
             None | Some("shared") => Ok(Sharing::Shared),
             Some("private") => Ok(Sharing::Private),
             Some("locked") => Ok(Sharing::Locked),
-            Some(other) => Err(format!("sharing={other}: it is shared, private or locked")),
+            Some(other) => Err(format!("invalid sharing={other}: expected shared, private or locked")),
         }
     }
 
-    /// It has the name of its file when it has none of its own, and the other way round.
+    /// Builds a secret mount. The ID defaults to the target's file name, and the target defaults to
+    /// `/run/secrets/ID`.
     fn secret(&self, target: Option<String>) -> Result<Loan, String> {
         let variable = self.text("env").map(str::to_owned);
         let name = target.as_ref().and_then(|target| target.rsplit('/').next()).or(variable.as_deref());
-        let id = self.text("id").or(name).filter(|id| !id.is_empty()).ok_or("a secret needs id=NAME")?.to_owned();
+        let id = self.text("id").or(name).filter(|id| !id.is_empty()).ok_or("a secret mount requires id=NAME")?.to_owned();
         let target = target.or_else(|| variable.is_none().then(|| format!("/run/secrets/{id}")));
         let secret = Secret { id, is_required: self.flag("required")?, variable, owned: self.owned(0o400)? };
         Ok(Loan { target, read_only: true, what: Lent::Secret(secret) })
@@ -239,14 +243,14 @@ mod tests {
     fn what_makes_no_sense_is_refused() {
         for (text, why) in [
             ("type=ssh", "secret"),
-            ("type=disk", "no mount of type disk"),
-            ("type=cache", "needs target"),
-            ("target=/", "needs target"),
-            ("type=tmpfs,target=/t,id=1", "no option id"),
+            ("type=disk", "unknown mount type disk"),
+            ("type=cache", "requires target"),
+            ("target=/", "requires target"),
+            ("type=tmpfs,target=/t,id=1", "unknown option id"),
             ("type=cache,target=/c,sharing=all", "shared, private or locked"),
-            ("type=cache,target=/c,mode=9", "no number"),
+            ("type=cache,target=/c,mode=9", "expected a number"),
             ("target=/a,rw=maybe", "true or false"),
-            ("type=secret", "needs id"),
+            ("type=secret", "requires id"),
         ] {
             assert!(mount(text).unwrap_err().contains(why), "{text}: {:?}", mount(text));
         }

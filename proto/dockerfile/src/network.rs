@@ -1,14 +1,15 @@
-//! What commands reach while they run: `--network` of a build, or of one RUN.
+//! The network mode of `RUN` instructions, set by `--network` for a whole build or for one
+//! instruction.
 
 use std::str::FromStr;
 
-/// See the module.
+/// The network mode of a `RUN` instruction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Network {
-    /// What the host reaches.
+    /// The host's network.
     #[default]
     Host,
-    /// Themselves alone.
+    /// No network access.
     None,
 }
 
@@ -19,12 +20,13 @@ impl FromStr for Network {
         match text {
             "default" | "host" => Ok(Self::Host),
             "none" => Ok(Self::None),
-            other => Err(format!("--network={other}: it is default, host or none")),
+            other => Err(format!("invalid --network={other}: expected default, host or none")),
         }
     }
 }
 
-/// What a command reaches by its flags, where the build says something else.
+/// Validates the flags of a `RUN` instruction and returns its network mode, or `usual` if it sets
+/// none.
 pub(crate) fn of(flags: &[(String, String)], usual: Network) -> Result<Network, String> {
     let mut network = usual;
     for (flag, value) in flags {
@@ -32,9 +34,9 @@ pub(crate) fn of(flags: &[(String, String)], usual: Network) -> Result<Network, 
             ("mount", _) | ("security", "sandbox") => {}
             ("network", value) => network = value.parse()?,
             ("security", _) => {
-                return Err(format!("--security={value}: commands of a build never have more rights than those of a service"));
+                return Err(format!("--security={value} is not supported: build steps never run with more privileges than a service"));
             }
-            (other, _) => return Err(format!("RUN has no flag --{other}")),
+            (other, _) => return Err(format!("unknown flag for RUN: --{other}")),
         }
     }
     Ok(network)

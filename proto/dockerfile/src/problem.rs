@@ -1,13 +1,13 @@
-//! What is wrong with a Dockerfile, and where.
+//! The error type for invalid Dockerfiles.
 
 use std::fmt;
 
-/// One thing that is wrong.
+/// An error in a Dockerfile, with its line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
-    /// The line, from 1.
+    /// The 1-based line number.
     pub line: usize,
-    /// What is wrong there.
+    /// The error message.
     pub what: String,
 }
 

@@ -1,4 +1,4 @@
-//! A whole file: its stages, and which of them a build needs.
+//! Parses a Dockerfile into stages and determines which stages a build needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,58 +8,58 @@ use crate::problem::Problem;
 use crate::text;
 use crate::variables::replace;
 
-/// A Dockerfile.
+/// A parsed Dockerfile.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recipe {
-    /// Its stages, in their order.
+    /// The stages, in file order.
     pub stages: Vec<Stage>,
     pub(crate) escape: char,
-    /// What stands before the first stage.
+    /// The global `ARG` declarations, which precede the first stage.
     arguments: Vec<(String, Option<String>)>,
 }
 
-/// What is made from one image.
+/// A build stage: a `FROM` and the instructions that follow it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stage {
-    /// The line of its `FROM`.
+    /// The line of the `FROM` instruction.
     pub line: usize,
-    /// Its name, in small letters.
+    /// The name of the stage, in lowercase.
     pub name: Option<String>,
-    /// Its instructions.
+    /// The instructions after `FROM`.
     pub instructions: Vec<Instruction>,
     image: String,
     platform: Option<String>,
 }
 
-/// What a stage begins with.
+/// The base of a stage.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Base {
-    /// Nothing.
+    /// An empty file system (`FROM scratch`).
     Scratch,
-    /// An earlier stage, by its place.
+    /// An earlier stage, by index.
     Stage(usize),
-    /// An image.
+    /// An image, by reference.
     Image(String),
 }
 
-/// What is asked of a build.
+/// The options of a build.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Options {
-    /// `--build-arg`.
+    /// The `--build-arg` values.
     pub arguments: BTreeMap<String, String>,
-    /// `--target`; the last stage when absent.
+    /// The `--target` stage, or `None` for the last stage.
     pub target: Option<String>,
-    /// `amd64`, as images call it.
+    /// The architecture under its OCI name, such as `amd64`.
     pub architecture: String,
-    /// `--network`, for commands that say nothing of it.
+    /// The network mode for `RUN` instructions that do not set one.
     pub network: Network,
 }
 
 impl Recipe {
-    /// Reads a file.
+    /// Parses a Dockerfile.
     ///
     /// # Errors
-    /// The first line that cannot be.
+    /// Returns the first syntax error.
     pub fn read(source: &str) -> Result<Self, Problem> {
         let (lines, escape) = text::read(source)?;
         let mut recipe = Self { stages: Vec::new(), escape, arguments: Vec::new() };
@@ -73,22 +73,23 @@ impl Recipe {
                 (_, None) => {
                     return Err(Problem {
                         line: instruction.line,
-                        what: "the first instruction is FROM: only ARG can stand before".to_owned(),
+                        what: "the first instruction must be FROM; only ARG may precede it".to_owned(),
                     });
                 }
                 (kind, Some(stage)) => stage.instructions.push(Instruction { kind, ..instruction }),
             }
         }
         if recipe.stages.is_empty() {
-            return Err(Problem { line: 1, what: "there is no FROM, so nothing is to be made".to_owned() });
+            return Err(Problem { line: 1, what: "the Dockerfile has no FROM instruction".to_owned() });
         }
         Ok(recipe)
     }
 
-    /// The arguments that stages may ask for: those before the first one, and what each build knows of its platform.
+    /// Returns the global build arguments: those declared before the first stage, and the
+    /// predefined platform arguments.
     ///
     /// # Errors
-    /// A value that cannot be read.
+    /// Fails if a default value cannot be expanded.
     pub fn globals(&self, options: &Options) -> Result<BTreeMap<String, String>, Problem> {
         let platform = format!("linux/{}", options.architecture);
         let target = options.target.clone().unwrap_or_else(|| "default".to_owned());
@@ -106,10 +107,10 @@ impl Recipe {
         Ok(known)
     }
 
-    /// The stages that the target needs, each after those that it takes something from, with what it begins with.
+    /// Returns the index and base of each stage that the target needs, in dependency order.
     ///
     /// # Errors
-    /// A stage that is not there, or comes later.
+    /// Fails if the target stage does not exist or a base image name is invalid.
     pub fn needed(&self, options: &Options) -> Result<Vec<(usize, Base)>, Problem> {
         let globals = self.globals(options)?;
         let last = self.stages.len() - 1;
@@ -117,7 +118,7 @@ impl Recipe {
             None => last,
             Some(name) => self.find(&name.to_ascii_lowercase(), last + 1).ok_or_else(|| Problem {
                 line: self.stages[last].line,
-                what: format!("there is no stage {name}: there are {}", self.names()),
+                what: format!("target stage {name} not found; named stages: {}", self.names()),
             })?,
         };
         let (mut needed, mut open) = (BTreeMap::new(), BTreeSet::from([target]));
@@ -137,7 +138,7 @@ impl Recipe {
         let stage = &self.stages[place];
         let image = replace(&stage.image, self.escape, &|name| globals.get(name).cloned()).map_err(Problem::at(stage.line))?;
         if image.is_empty() {
-            return Err(Problem { line: stage.line, what: format!("{} is empty: no image is named", stage.image) });
+            return Err(Problem { line: stage.line, what: format!("the base image name {} expands to an empty string", stage.image) });
         }
         Ok(match image.as_str() {
             "scratch" => Base::Scratch,
@@ -145,26 +146,27 @@ impl Recipe {
         })
     }
 
-    /// The stage before `place` that `--from` means, by name or number.
+    /// Resolves a `--from` name or number to a stage before index `place`.
     #[must_use]
     pub fn source(&self, name: &str, place: usize) -> Option<usize> {
         self.find(&name.to_ascii_lowercase(), place).or_else(|| name.parse().ok().filter(|number| *number < place))
     }
 
-    /// The nearest stage of a name before a place.
+    /// Returns the last stage with this name before index `before`.
     fn find(&self, name: &str, before: usize) -> Option<usize> {
         self.stages[..before].iter().rposition(|stage| stage.name.as_deref() == Some(name))
     }
 
     fn names(&self) -> String {
         let names: Vec<&str> = self.stages.iter().filter_map(|stage| stage.name.as_deref()).collect();
-        if names.is_empty() { "none with a name".to_owned() } else { names.join(", ") }
+        if names.is_empty() { "none".to_owned() } else { names.join(", ") }
     }
 
-    /// Refuses a stage for another machine: its commands could not run.
+    /// Checks that a stage's `--platform` matches this host, because its commands could not run
+    /// otherwise.
     ///
     /// # Errors
-    /// Which platform it wants.
+    /// Returns an error that names the requested platform.
     pub fn check_platform(&self, place: usize, options: &Options) -> Result<(), Problem> {
         let stage = &self.stages[place];
         let (Some(platform), known) = (&stage.platform, self.globals(options)?) else { return Ok(()) };
@@ -172,12 +174,12 @@ impl Recipe {
         if is_platform(&platform, &options.architecture) {
             return Ok(());
         }
-        let what = format!("it is to be made for {platform}, and this host is linux/{}: build it on such a host", options.architecture);
+        let what = format!("cannot build for {platform} on this linux/{} host: build the image on a matching host", options.architecture);
         Err(Problem { line: stage.line, what })
     }
 }
 
-/// The stages and images that an instruction takes files from.
+/// Returns the stages and images from which an instruction copies or mounts files.
 fn taken_from(instruction: &Instruction) -> Vec<&str> {
     match &instruction.kind {
         Kind::Copy(Transfer { flags, .. }) => flags.iter().filter(|(flag, _)| flag == "from").map(|(_, name)| name.as_str()).collect(),
@@ -189,7 +191,8 @@ fn taken_from(instruction: &Instruction) -> Vec<&str> {
     }
 }
 
-/// Whether `linux/amd64`, `linux/arm64/v8` or `amd64` means an architecture.
+/// Returns true if a platform such as `linux/amd64`, `linux/arm64/v8` or `amd64` has the given
+/// architecture.
 #[must_use]
 pub fn is_platform(platform: &str, architecture: &str) -> bool {
     let parts = platform.strip_prefix("linux/").unwrap_or(platform);

@@ -1,4 +1,5 @@
-//! Goes through the instructions of a stage: what each means here, with its variables replaced, and what the image says after it.
+//! Evaluates the instructions of a stage: expands their variables, produces build steps and updates
+//! the image configuration.
 
 use std::collections::BTreeMap;
 
@@ -14,88 +15,91 @@ use crate::settings::{Healthcheck, Nothing, Settings};
 use crate::text::{self, Heredoc};
 use crate::variables::{replace, replace_in_lines};
 
-/// Where programs are sought in an image that says nothing of it.
+/// The default `PATH` of a stage that starts from scratch.
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// Arguments that commands know without a word in the file, and that nobody sees afterwards.
+/// The predefined proxy arguments. Commands see them without an `ARG` declaration, and they are not
+/// recorded in the image.
 const PROXIES: [&str; 5] = ["HTTP_PROXY", "HTTPS_PROXY", "FTP_PROXY", "NO_PROXY", "ALL_PROXY"];
 
-/// A stage so far.
+/// The state of a stage during evaluation.
 #[derive(Debug, Clone)]
 pub struct Scene {
-    /// What its image says.
+    /// The image configuration so far.
     pub settings: Settings,
     escape: char,
-    /// `--build-arg`, and what may be asked for with a bare `ARG`.
+    /// The `--build-arg` values, which an `ARG` instruction brings into scope.
     given: BTreeMap<String, String>,
     globals: BTreeMap<String, String>,
     arguments: Vec<String>,
-    /// What instructions and commands see: of a variable and an argument the later one.
+    /// The variables visible to instructions and commands. If `ENV` and `ARG` set the same name,
+    /// the later one wins.
     variables: Vec<(String, String)>,
     has_own_cmd: bool,
     network: Network,
 }
 
-/// What became of an instruction.
+/// The result of evaluating an instruction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Done {
-    /// What is to be done now.
+    /// The step to execute.
     pub step: Step,
-    /// What the image's history says of it.
+    /// The entry for the image history.
     pub history: Option<String>,
 }
 
-/// What is to be done to the files.
+/// The effect of an instruction on the file system.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Nothing: only what the image says has changed.
+    /// Leaves the file system unchanged; only the image configuration changed.
     Settings,
-    /// A command.
+    /// Runs a command.
     Run(Run),
-    /// Files come in.
+    /// Copies files into the stage.
     Copy(Copy),
-    /// A folder has to be there.
+    /// Creates the working directory if it does not exist.
     Workdir(String),
 }
 
-/// A command that is run in the stage.
+/// An evaluated `RUN` instruction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Run {
-    /// Its command line.
+    /// The command line.
     pub command: Vec<String>,
-    /// `NAME=value` each.
+    /// The environment, as `NAME=value` entries.
     pub env: Vec<String>,
-    /// So many at the end of these are known to no image and no cache: proxies.
+    /// The number of proxy variables at the end of `env`. They are excluded from the image and the
+    /// cache key.
     pub unseen: usize,
-    /// What it reaches.
+    /// The network mode.
     pub network: Network,
-    /// What it is lent.
+    /// The mounts.
     pub loans: Vec<Loan>,
-    /// A script that it finds at a path.
+    /// The path and content of a heredoc script that must be available to the command.
     pub script: Option<(String, String)>,
 }
 
-/// Files that come in.
+/// An evaluated `COPY` or `ADD` instruction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Copy {
-    /// The instruction, for its flags.
+    /// The instruction, with its flags expanded.
     pub transfer: Transfer,
-    /// Paths and patterns.
+    /// The source paths and patterns.
     pub sources: Vec<String>,
-    /// Files with their content.
+    /// The name and content of each heredoc file.
     pub files: Vec<(String, String)>,
-    /// An absolute path. With `/` at its end it is a folder.
+    /// The absolute destination path. A trailing `/` marks a directory.
     pub target: String,
-    /// Who owns them.
+    /// The `--chown` value.
     pub owner: Option<String>,
-    /// Which mode they get.
+    /// The `--chmod` value.
     pub mode: Option<String>,
 }
 
 impl Scene {
-    /// The beginning of a stage that is made from an image, or from nothing.
+    /// Starts a stage from the configuration of a base image, or from scratch if `image` is `None`.
     ///
     /// # Errors
-    /// An argument before the first stage that cannot be read.
+    /// Fails if a global build argument cannot be expanded.
     pub fn new(recipe: &Recipe, options: &Options, image: Option<Settings>) -> Result<Self, Problem> {
         let scratch = || Settings { env: vec![PATH.to_owned()], working_dir: "/".to_owned(), ..Settings::default() };
         let settings = image.unwrap_or_else(scratch);
@@ -113,16 +117,17 @@ impl Scene {
         })
     }
 
-    /// The beginning of a stage that is made from this one.
+    /// Starts a stage that is based on this one.
     #[must_use]
     pub fn next_stage(&self) -> Self {
         Self { has_own_cmd: false, ..self.clone() }
     }
 
-    /// What the image asks of those that are made from it: first of all.
+    /// Removes and returns the base image's `ONBUILD` triggers, which run before the stage's own
+    /// instructions.
     ///
     /// # Errors
-    /// An instruction that cannot be read.
+    /// Fails if a trigger cannot be parsed.
     pub fn triggers(&mut self) -> Result<Vec<Instruction>, Problem> {
         let mut instructions = Vec::new();
         for trigger in std::mem::take(&mut self.settings.on_build) {
@@ -133,10 +138,10 @@ impl Scene {
         Ok(instructions)
     }
 
-    /// Takes an instruction in.
+    /// Evaluates an instruction and updates the state.
     ///
     /// # Errors
-    /// A variable that cannot be replaced, or a value that makes no sense.
+    /// Fails if a variable cannot be expanded or a value is invalid.
     pub fn take(&mut self, instruction: &Instruction) -> Result<Done, Problem> {
         self.done(&instruction.kind).map_err(Problem::at(instruction.line))
     }
@@ -150,7 +155,7 @@ impl Scene {
                 self.settings.on_build.push(text.clone());
                 return Ok(Done { step: Step::Settings, history: None });
             }
-            Kind::From(..) => return Err("FROM begins a stage, and cannot stand in one".to_owned()),
+            Kind::From(..) => return Err("FROM is not allowed inside a stage".to_owned()),
             Kind::Maintainer(who) => format!("MAINTAINER {who}"),
             Kind::Arg(arguments) => self.arg(arguments)?,
             Kind::Env(pairs) => self.env(pairs)?,
@@ -209,7 +214,8 @@ impl Scene {
         replace(word, self.escape, &|name| self.value(name))
     }
 
-    /// All of a line see the values from before it.
+    /// Expands key-value pairs. All pairs of an instruction see the values from before that
+    /// instruction.
     fn pairs(&self, pairs: &[(String, String)]) -> Result<Vec<(String, String)>, String> {
         pairs.iter().map(|(name, value)| Ok((self.replaced(name)?, self.replaced(value)?))).collect()
     }
@@ -243,7 +249,7 @@ impl Scene {
         Ok(history::pairs("ENV", &pairs))
     }
 
-    /// A text is given to the shell.
+    /// Returns the command line, wrapping the shell form in the configured shell.
     fn command(&self, command: &Command) -> Vec<String> {
         match command {
             Command::Exec(words) => words.clone(),
@@ -263,7 +269,7 @@ impl Scene {
         for word in text.split_whitespace() {
             let (range, protocol) = word.split_once('/').unwrap_or((word, "tcp"));
             let (first, last) = range.split_once('-').unwrap_or((range, range));
-            let number = |text: &str| text.parse::<u16>().map_err(|_| format!("{word} is no port: write 80, 80/udp or 8000-8010"));
+            let number = |text: &str| text.parse::<u16>().map_err(|_| format!("invalid port {word}: expected a form such as 80, 80/udp or 8000-8010"));
             all.extend((number(first)?..=number(last)?).map(|port| format!("{port}/{}", protocol.to_lowercase())));
         }
         all.sort();
@@ -288,8 +294,8 @@ impl Scene {
                 "timeout" => check.timeout = time()?,
                 "start-period" => check.start_period = time()?,
                 "start-interval" => check.start_interval = time()?,
-                "retries" => check.retries = value.parse().map_err(|_| format!("--retries: {value} is no number"))?,
-                other => return Err(format!("HEALTHCHECK has no flag --{other}")),
+                "retries" => check.retries = value.parse().map_err(|_| format!("--retries: {value} is not a number"))?,
+                other => return Err(format!("unknown flag for HEALTHCHECK: --{other}")),
             }
         }
         let text = history::healthcheck(&check);
@@ -326,7 +332,8 @@ impl Scene {
         Ok(Done { step: Step::Run(Run { command, env, unseen, network, loans, script }), history: Some(history) })
     }
 
-    /// Lines that are a script of the shell, or of the program that they name.
+    /// Returns the command for a heredoc. The shell runs the content directly, unless it has a
+    /// shebang line and must run as a script file.
     fn script(&self, lines: &Heredoc) -> (Vec<String>, Option<(String, String)>) {
         if !lines.content.starts_with("#!") {
             return (self.shell(lines.content.clone()), None);
@@ -336,7 +343,8 @@ impl Scene {
     }
 
     fn copy(&self, transfer: &Transfer) -> Result<Done, String> {
-        // Stages have to be known before anything is.
+        // `from` is not expanded, because stage dependencies are resolved before variables have
+        // values.
         let replaced =
             |(flag, value): &(String, String)| Ok((flag.clone(), if flag == "from" { value.clone() } else { self.replaced(value)? }));
         let transfer = &Transfer { flags: transfer.flags.iter().map(replaced).collect::<Result<_, String>>()?, ..transfer.clone() };
@@ -364,7 +372,7 @@ impl Scene {
     }
 }
 
-/// A path as it is from a folder, without `.`, `..` and what is double.
+/// Resolves `path` against `folder`, and removes `.`, `..` and repeated slashes.
 pub(crate) fn joined(folder: &str, path: &str) -> String {
     let from = if path.starts_with('/') { "" } else { folder };
     let mut parts: Vec<&str> = Vec::new();

@@ -1,83 +1,84 @@
-//! What an image says of how to run it, with the names that its configuration has for that.
+//! The runtime configuration of an image, serialized with the field names of the OCI and Docker
+//! image formats.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The part `config` of an image's configuration.
+/// The `config` object of an image configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Settings {
-    /// `80/tcp` each.
+    /// The exposed ports, such as `80/tcp`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub exposed_ports: BTreeMap<String, Nothing>,
-    /// `NAME=value` each.
+    /// The environment, as `NAME=value` entries.
     pub env: Vec<String>,
-    /// Fixed front of the command line.
+    /// The fixed first part of the command line.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "maybe")]
     pub entrypoint: Vec<String>,
-    /// Command, or the default arguments of the entrypoint.
+    /// The default command, or the default arguments of the entrypoint.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "maybe")]
     pub cmd: Vec<String>,
-    /// Paths that want a volume.
+    /// The mount points for volumes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "maybe")]
     pub volumes: BTreeMap<String, Nothing>,
-    /// Working directory.
+    /// The working directory.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub working_dir: String,
-    /// `user:group`; empty is root.
+    /// The user, as `user:group`. Empty means root.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub user: String,
-    /// The author's labels.
+    /// The image labels.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "maybe")]
     pub labels: BTreeMap<String, String>,
-    /// Signal that asks it to stop.
+    /// The signal that stops the container.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stop_signal: Option<String>,
-    /// How its health is asked for.
+    /// The health check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub healthcheck: Option<Healthcheck>,
-    /// What runs commands that are one text.
+    /// The shell for commands in shell form.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "maybe")]
     pub shell: Vec<String>,
-    /// Instructions for images that are made from this one.
+    /// The `ONBUILD` triggers for builds that are based on this image.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "maybe")]
     pub on_build: Vec<String>,
 }
 
-/// An object without anything in it: sets are written so.
+/// An empty JSON object. The image format represents a set as a map with these values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Nothing {}
 
-/// A health check. Times in nanoseconds; 0 is the usual one.
+/// A health check. Durations are in nanoseconds, and 0 selects the default.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Healthcheck {
-    /// `CMD` or `CMD-SHELL` and what it runs, or `NONE`.
+    /// `CMD` or `CMD-SHELL` followed by the command, or `NONE`.
     pub test: Vec<String>,
-    /// From one check to the next.
+    /// The interval between checks.
     #[serde(skip_serializing_if = "is_usual")]
     pub interval: i64,
-    /// How long one may take.
+    /// The timeout of one check.
     #[serde(skip_serializing_if = "is_usual")]
     pub timeout: i64,
-    /// How long failures do not count.
+    /// The initial period during which failures do not count.
     #[serde(skip_serializing_if = "is_usual")]
     pub start_period: i64,
-    /// From one check to the next in that time.
+    /// The interval between checks during the start period.
     #[serde(skip_serializing_if = "is_usual")]
     pub start_interval: i64,
-    /// So many failures in a row make it unhealthy.
+    /// The number of consecutive failures after which the container is unhealthy.
     #[serde(skip_serializing_if = "is_usual")]
     pub retries: i64,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde gives references")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes the field by reference")]
 fn is_usual(number: &i64) -> bool {
     *number == 0
 }
 
-/// Some builders write `null` for what is not there.
+/// Deserializes `null` as the default value, because some builders write `null` for absent fields.
 fn maybe<'de, D: serde::Deserializer<'de>, T: Deserialize<'de> + Default>(deserializer: D) -> Result<T, D::Error> {
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }

@@ -1,34 +1,35 @@
-//! The text as instructions stand in it: lines that go on are one, comments are gone, and what follows as heredocs belongs to its line.
+//! Splits a Dockerfile into logical lines: joins continuation lines, removes comments and attaches
+//! heredocs to their instruction.
 
 use crate::problem::Problem;
 use crate::words;
 
-/// Instructions that heredocs can follow.
+/// The instructions that accept heredocs.
 const TAKE_HEREDOCS: [&str; 3] = ["add", "copy", "run"];
 
-/// One instruction, as it is written.
+/// The source text of one instruction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Line {
-    /// Where it begins, from 1.
+    /// The 1-based line on which the instruction starts.
     pub(crate) number: usize,
     pub(crate) text: String,
     pub(crate) heredocs: Vec<Heredoc>,
 }
 
-/// Lines that are given as a file.
+/// A here-document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heredoc {
-    /// The word that ends it, which is also the file's name.
+    /// The delimiter, which is also the file name.
     pub name: String,
-    /// The lines, without tabs at their beginnings where these are not meant.
+    /// The content, with leading tabs removed for `<<-`.
     pub content: String,
-    /// The lines with their end as they stand, for a shell.
+    /// The unmodified lines, including the closing delimiter, for passing to a shell.
     pub raw: String,
-    /// Whether variables in it are replaced.
+    /// Whether variables in the content are expanded.
     pub has_variables: bool,
 }
 
-/// The lines of a file, and the character that escapes others in them.
+/// Returns the logical lines of a Dockerfile and its escape character.
 pub(crate) fn read(source: &str) -> Result<(Vec<Line>, char), Problem> {
     let source = source.strip_prefix('\u{feff}').unwrap_or(source);
     let lines: Vec<&str> = source.split('\n').map(|line| line.strip_suffix('\r').unwrap_or(line)).collect();
@@ -41,14 +42,15 @@ pub(crate) fn read(source: &str) -> Result<(Vec<Line>, char), Problem> {
     Ok((found, escape))
 }
 
-/// The directive `# escape=`, which counts only among the first lines.
+/// Returns the escape character from the `# escape=` parser directive, which is valid only at the
+/// top of the file.
 fn escape(lines: &[&str]) -> Result<char, Problem> {
     for (place, line) in lines.iter().enumerate() {
         let Some((name, value)) = line.trim_start().strip_prefix('#').and_then(|rest| rest.split_once('=')) else { break };
         match (name.trim().to_ascii_lowercase().as_str(), value.trim()) {
             ("escape", "\\") => return Ok('\\'),
             ("escape", "`") => return Ok('`'),
-            ("escape", other) => return Err(Problem { line: place + 1, what: format!("the escape character is \\ or `, not {other}") }),
+            ("escape", other) => return Err(Problem { line: place + 1, what: format!("invalid escape character {other}: expected \\ or `") }),
             ("syntax" | "check", _) => {}
             _ => break,
         }
@@ -78,7 +80,8 @@ impl<'a> Reader<'a> {
         Ok(Some(Line { number, text, heredocs }))
     }
 
-    /// The next line that is neither empty nor a comment: also in the middle of an instruction these do not count.
+    /// Returns the next line that is neither empty nor a comment. Such lines are skipped even
+    /// within an instruction.
     fn meant(&mut self) -> Option<&'a str> {
         loop {
             let line = *self.lines.get(self.next)?;
@@ -90,7 +93,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Where the text ends, if it says that it goes on in the next line.
+    /// Returns the offset of the trailing escape character if the instruction continues on the next
+    /// line.
     fn goes_on(&self, text: &str) -> Option<usize> {
         let open = text.trim_end_matches([' ', '\t']).strip_suffix(self.escape)?;
         (!open.ends_with(self.escape)).then_some(open.len())
@@ -107,7 +111,7 @@ impl<'a> Reader<'a> {
     fn heredoc(&mut self, Marker { name, strips, has_variables }: Marker) -> Result<Heredoc, String> {
         let (mut content, mut raw) = (String::new(), String::new());
         loop {
-            let line = self.lines.get(self.next).ok_or_else(|| format!("the heredoc has no end: write {name} alone on a line"))?;
+            let line = self.lines.get(self.next).ok_or_else(|| format!("unterminated heredoc: end it with {name} on a line of its own"))?;
             self.next += 1;
             raw.push_str(line);
             let line = if strips { line.trim_start_matches('\t') } else { line };
@@ -121,7 +125,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// What `<<-"EOF"` says.
+/// A parsed heredoc marker, such as `<<-"EOF"`.
 struct Marker {
     name: String,
     strips: bool,
@@ -152,6 +156,6 @@ mod tests {
         let found: Vec<_> = lines[0].heredocs.iter().map(|one| (one.content.as_str(), one.raw.as_str(), one.has_variables)).collect();
         assert_eq!(found, [("a\n", "\ta\n\tA", false), ("b\n", "b\nB", true)]);
         assert_eq!((lines.len(), lines[1].heredocs.len()), (2, 0));
-        assert!(read("COPY <<EOF /x\na").unwrap_err().what.contains("write EOF alone"));
+        assert!(read("COPY <<EOF /x\na").unwrap_err().what.contains("end it with EOF on a line"));
     }
 }

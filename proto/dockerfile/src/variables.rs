@@ -1,20 +1,20 @@
-//! Replaces variables in a word, and takes its quotes and escapes away.
+//! Expands variables in a word, and removes its quotes and escapes.
 
 use std::iter::Peekable;
 use std::str::Chars;
 
 use crate::glob;
 
-/// What a word means, where `value` knows the variables.
+/// Expands a word, looking variables up with `value`.
 ///
 /// # Errors
-/// A quote or brace without its end, or a modifier that there is not.
+/// Fails on an unterminated quote or brace, or an unsupported modifier.
 pub(crate) fn replace(word: &str, escape: char, value: &dyn Fn(&str) -> Option<String>) -> Result<String, String> {
-    let failed = |error: String| format!("cannot read \"{word}\": {error}");
+    let failed = |error: String| format!("cannot expand \"{word}\": {error}");
     Reader { rest: word.chars().peekable(), escape, value }.text(None).map_err(failed)
 }
 
-/// The same of lines that are a file: quotes stand for themselves.
+/// Expands the content of a heredoc, in which quotes are literal.
 pub(crate) fn replace_in_lines(text: &str, escape: char, value: &dyn Fn(&str) -> Option<String>) -> Result<String, String> {
     let mut reader = Reader { rest: text.chars().peekable(), escape, value };
     let mut out = String::new();
@@ -35,7 +35,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Reads up to a character, which it takes, or to the end.
+    /// Expands text up to and including the `end` character, or to the end of the input.
     fn text(&mut self, end: Option<char>) -> Result<String, String> {
         let mut out = String::new();
         while let Some(character) = self.rest.next() {
@@ -48,7 +48,7 @@ impl Reader<'_> {
                 character => out.push(character),
             }
         }
-        end.map_or(Ok(out), |end| Err(format!("{end} is missing")))
+        end.map_or(Ok(out), |end| Err(format!("missing {end}")))
     }
 
     fn single(&mut self, out: &mut String) -> Result<(), String> {
@@ -58,7 +58,7 @@ impl Reader<'_> {
                 character => out.push(character),
             }
         }
-        Err("a single quote has no second one".to_owned())
+        Err("unterminated single quote".to_owned())
     }
 
     fn double(&mut self, out: &mut String) -> Result<(), String> {
@@ -70,10 +70,11 @@ impl Reader<'_> {
                 character => out.push(character),
             }
         }
-        Err("a double quote has no second one".to_owned())
+        Err("unterminated double quote".to_owned())
     }
 
-    /// Where few characters have a meaning, only these are escaped.
+    /// Handles an escape in double quotes or a heredoc, where only `"`, `$` and the escape
+    /// character can be escaped.
     fn escaped(&mut self, out: &mut String) {
         match self.rest.next_if(|next| ['"', '$', self.escape].contains(next)) {
             Some(next) => out.push(next),
@@ -81,7 +82,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Behind a `$`.
+    /// Expands the variable that follows a `$`.
     fn variable(&mut self) -> Result<String, String> {
         if self.rest.next_if_eq(&'{').is_some() {
             return self.braces();
@@ -101,11 +102,11 @@ impl Reader<'_> {
     fn braces(&mut self) -> Result<String, String> {
         let name = self.name();
         if name.is_empty() {
-            return Err("${ is not followed by a name".to_owned());
+            return Err("missing variable name after ${".to_owned());
         }
         let value = (self.value)(&name);
         match self.rest.next() {
-            None => Err("} is missing".to_owned()),
+            None => Err("missing }".to_owned()),
             Some('}') => Ok(value.unwrap_or_default()),
             Some(':') => {
                 let modifier = self.rest.next().unwrap_or(':');
@@ -114,11 +115,11 @@ impl Reader<'_> {
             Some(modifier @ ('-' | '+' | '?')) => self.otherwise(&name, value, modifier),
             Some(modifier @ ('#' | '%')) => self.cut(&value.unwrap_or_default(), modifier),
             Some('/') => self.exchange(&value.unwrap_or_default()),
-            Some(other) => Err(format!("{other} is no modifier of variables")),
+            Some(other) => Err(format!("unsupported modifier {other} in variable expansion")),
         }
     }
 
-    /// `-`, `+` and `?`: what holds for a variable that is there, or not.
+    /// Applies the modifiers `-`, `+` and `?`, whose result depends on whether the variable is set.
     fn otherwise(&mut self, name: &str, value: Option<String>, modifier: char) -> Result<String, String> {
         let word = self.text(Some('}'))?;
         match (modifier, value) {
@@ -127,11 +128,12 @@ impl Reader<'_> {
             ('+', None) => Ok(String::new()),
             ('?', None) if word.is_empty() => Err(format!("{name} must be set")),
             ('?', None) => Err(format!("{name}: {word}")),
-            (other, _) => Err(format!(":{other} is no modifier of variables")),
+            (other, _) => Err(format!("unsupported modifier :{other} in variable expansion")),
         }
     }
 
-    /// `#` and `%`: without what a pattern says at the beginning or end; twice, without as much as possible.
+    /// Applies `#` or `%`, which remove the shortest matching prefix or suffix. `##` and `%%`
+    /// remove the longest.
     fn cut(&mut self, value: &str, side: char) -> Result<String, String> {
         let takes_most = self.rest.next_if_eq(&side).is_some();
         let (pattern, value): (Vec<char>, Vec<char>) = (self.text(Some('}'))?.chars().collect(), value.chars().collect());
@@ -141,7 +143,7 @@ impl Reader<'_> {
         Ok(rest(count.unwrap_or(0)).iter().collect())
     }
 
-    /// `/a/b`: the first text that is as a pattern says, or with `//` each, becomes another.
+    /// Applies `/pattern/replacement`, which replaces the first match. `//` replaces every match.
     fn exchange(&mut self, value: &str) -> Result<String, String> {
         let is_each = self.rest.next_if_eq(&'/').is_some();
         let (pattern, with): (Vec<char>, String) = (self.text(Some('/'))?.chars().collect(), self.text(Some('}'))?);
@@ -186,7 +188,7 @@ mod tests {
         ] {
             assert_eq!(replace(word, '\\', &value).unwrap(), meant, "{word}");
         }
-        for (word, why) in [("${A^^}", "^ is no modifier"), ("${A", "} is missing"), ("'a", "no second one"), ("${N:?gone}", "N: gone")] {
+        for (word, why) in [("${A^^}", "unsupported modifier ^"), ("${A", "missing }"), ("'a", "unterminated single quote"), ("${N:?gone}", "N: gone")] {
             assert!(replace(word, '\\', &value).unwrap_err().contains(why), "{word}");
         }
         assert_eq!(replace_in_lines("v=$A \"q\" '$A' \\$A\n", '\\', &value).unwrap(), "v=1 \"q\" '1' $A\n");

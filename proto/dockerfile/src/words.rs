@@ -1,6 +1,7 @@
-//! Words of an instruction, as they stand: quotes and escapes are still in them, for variables are replaced word by word.
+//! Splits an instruction into words. Quotes and escapes are preserved, because variables are later
+//! expanded word by word.
 
-/// Cuts at blanks that are neither quoted nor escaped.
+/// Splits `text` at whitespace that is neither quoted nor escaped.
 pub(crate) fn split(text: &str, escape: char) -> Vec<&str> {
     let (mut words, mut begin, mut quote) = (Vec::new(), None, None);
     let mut characters = text.char_indices();
@@ -13,7 +14,7 @@ pub(crate) fn split(text: &str, escape: char) -> Vec<&str> {
         match quote {
             Some(open) if open == character => quote = None,
             None if character == '"' || character == '\'' => quote = Some(character),
-            // Nothing is escaped between single quotes.
+            // Escapes have no effect inside single quotes.
             Some('\'') => {}
             Some(_) | None if character == escape => drop(characters.next()),
             Some(_) | None => {}

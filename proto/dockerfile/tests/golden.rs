@@ -1,14 +1,15 @@
-//! Small builds with what docker's builder made of them: here, what the image says and its history. `golden.jsonl` was made with BuildKit of
-//! August 2026; the files of their layers are compared where containers can run.
+//! Compares the image configuration and history of small builds with BuildKit's output.
+//! `golden.jsonl` was generated with BuildKit from August 2026. The layer contents are compared in
+//! tests that can run containers.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests: what goes wrong ends the test")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::collections::BTreeMap;
 
 use cluster_dockerfile::{Base, Options, Problem, Recipe, Scene, Settings, Step};
 use serde_json::{Value, json};
 
-/// Refused only once files are looked at.
+/// The cases that fail only when the build accesses files, which this crate does not do.
 const OF_FILES: [&str; 6] =
     ["user-unknown", "copy-missing", "copy-file-over-dir", "copy-chown-scratch", "ignore-explicit-copy", "run-fails"];
 
@@ -17,7 +18,7 @@ fn base() -> Settings {
     serde_json::from_value(text).unwrap()
 }
 
-/// Goes through all stages, and gives what the last image says.
+/// Evaluates all required stages and returns the final image's configuration and history.
 fn build(case: &Value) -> Result<(Settings, Vec<String>), Problem> {
     let arguments = case["args"].as_object().into_iter().flatten();
     let arguments: BTreeMap<_, _> = arguments.map(|(name, value)| (name.clone(), value.as_str().unwrap().to_owned())).collect();
@@ -52,18 +53,18 @@ fn images_say_of_themselves_what_those_of_docker_say() {
         match (build(case), &case["error"]) {
             (Ok((settings, history)), Value::Null) => {
                 let (mut expected, mut found) = (case["config"].clone(), json!(settings));
-                // A relic of Windows.
+                // `ArgsEscaped` is a legacy field for Windows.
                 expected.as_object_mut().unwrap().remove("ArgsEscaped");
                 found.as_object_mut().unwrap().retain(|_, value| *value != json!([]));
                 if found != expected {
-                    wrong.push(format!("{name}: says\n  {found} instead of\n  {expected}"));
+                    wrong.push(format!("{name}: config\n  {found} instead of\n  {expected}"));
                 }
                 if json!(history) != case["history"] {
                     wrong.push(format!("{name}: history\n  {} instead of\n  {}", json!(history), case["history"]));
                 }
             }
             (Ok(_), _) if OF_FILES.contains(&name) => {}
-            (Ok(_), error) => wrong.push(format!("{name}: is not refused: {error}")),
+            (Ok(_), error) => wrong.push(format!("{name}: expected an error: {error}")),
             (Err(_), Value::String(_)) => {}
             (Err(error), _) => wrong.push(format!("{name}: {error}")),
         }
