@@ -1,7 +1,8 @@
-//! Imports images from an archive: an OCI layout or what `docker save` writes, as one tar, plain or compressed.
+//! Imports images from a tar archive, compressed or not, in OCI layout or `docker save` format.
 //!
-//! The archive is read once, from start to end, so a pipe will do. Its members go to files that are named here, not by the archive;
-//! each is hashed on the way, and only content whose digest is right is taken into the store.
+//! The archive is read once, sequentially, so it can come from a pipe. Each member is hashed while
+//! it is written to a file whose name does not come from the archive. Only content with the correct
+//! digest is added to the store.
 
 mod docker;
 mod members;
@@ -17,11 +18,12 @@ use crate::image::Image;
 use crate::store::{Candidate, Inner, Pins};
 use members::Members;
 
-/// Imports every image of the archive. What a refused one has brought is swept away at once: unlike a pull, it cannot be continued.
+/// Imports every image in the archive. The content of a rejected archive is deleted immediately,
+/// because an import, unlike a pull, cannot be resumed.
 pub(crate) fn import(inner: &Arc<Inner>, reader: impl Read, name: Option<&ImageRef>) -> Result<Vec<Image>, ImageError> {
     let imported = take(inner, reader, name);
     if imported.is_err() {
-        inner.sweep().unwrap_or_else(|error| tracing::warn!(%error, "what a refused image archive has brought could not be removed"));
+        inner.sweep().unwrap_or_else(|error| tracing::warn!(%error, "failed to clean up after a rejected image archive"));
     }
     imported
 }
@@ -35,7 +37,8 @@ fn take(inner: &Arc<Inner>, reader: impl Read, name: Option<&ImageRef>) -> Resul
         rename(&mut found, name)?;
     }
     drop(members);
-    // An image that was here before has other names too, which the archive did not bring.
+    // An image that was already in the store may have other names. Return only those from the
+    // archive.
     let admit = |candidate: &Candidate| {
         let mut image = inner.admit(candidate)?;
         image.names.retain(|name| candidate.names.contains(name));
@@ -46,13 +49,14 @@ fn take(inner: &Arc<Inner>, reader: impl Read, name: Option<&ImageRef>) -> Resul
     Ok(admitted)
 }
 
-/// The images of an archive, their content in the store. Current dockers write both forms into one archive: the OCI one says more.
+/// Adds the archive's content to the store and returns its images. Recent Docker versions write
+/// both formats into one archive; the OCI layout is preferred because it has more information.
 fn candidates(inner: &Inner, members: &Members, pins: &mut Pins) -> Result<Vec<Candidate>, ImageError> {
     match (members.has("oci-layout"), members.has("manifest.json")) {
         (true, _) => oci::candidates(inner, members, pins),
         (false, true) => docker::candidates(inner, members, pins),
         (false, false) => Err(ImageError::Archive(
-            "it holds neither `oci-layout` nor `manifest.json`: make it with `docker save` or as an OCI archive".to_owned(),
+            "it contains neither `oci-layout` nor `manifest.json`; create it with `docker save` or as an OCI archive".to_owned(),
         )),
     }
 }
@@ -60,10 +64,10 @@ fn candidates(inner: &Inner, members: &Members, pins: &mut Pins) -> Result<Vec<C
 fn rename(found: &mut [Candidate], name: &ImageRef) -> Result<(), ImageError> {
     let count = found.len();
     let [only] = found else {
-        return Err(ImageError::Archive(format!("it holds {count} images, so one name cannot be given to it")));
+        return Err(ImageError::Archive(format!("cannot assign one name to an archive that contains {count} images")));
     };
     if name.digest.is_some() {
-        return Err(ImageError::Archive("a name for an import has a tag, not a digest".to_owned()));
+        return Err(ImageError::Archive("the name of an imported image must have a tag, not a digest".to_owned()));
     }
     only.names = vec![name.to_string()];
     Ok(())

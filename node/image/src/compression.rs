@@ -1,4 +1,5 @@
-//! Uncompresses layers and archives. What the bytes say counts, not what a media type or a file name claims.
+//! Decompresses layers and archives. The format is detected from the content, not from a media type
+//! or file name.
 
 use std::fs::File;
 use std::io::{self, BufReader, Cursor, Read};
@@ -9,18 +10,19 @@ use flate2::bufread::MultiGzDecoder;
 use liblzma::bufread::XzDecoder;
 use liblzma::stream::{CONCATENATED, Stream};
 
-/// Bytes that tell every form apart.
+/// The number of leading bytes needed to detect the format.
 const MAGIC: u64 = 5;
-/// Memory that a stream may ask for, in bytes: the strongest preset of xz takes 65 MiB.
+/// The memory limit of the xz decoder, in bytes. The strongest xz preset needs 65 MiB.
 const MEMORY: u64 = 256 << 20;
 
-/// The uncompressed stream of a plain, gzip (also of several members), bzip2, xz or zstd one.
+/// Returns a reader that decompresses a gzip (including multi-member), bzip2, xz or zstd stream.
+/// Other input is passed through.
 ///
 /// # Errors
-/// When it cannot be read.
+/// Fails if the stream cannot be read.
 pub fn open<'a>(source: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     let mut source = BufReader::with_capacity(128 << 10, source);
-    // A pipe may give one byte at a time.
+    // A pipe may return one byte at a time.
     let mut start = Vec::new();
     source.by_ref().take(MAGIC).read_to_end(&mut start)?;
     let source = Cursor::new(start.clone()).chain(source);
@@ -33,7 +35,8 @@ pub fn open<'a>(source: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     })
 }
 
-/// What OCI media types end in for the form of this file: nothing, `+gzip` or `+zstd`.
+/// Returns the OCI media type suffix for the file's compression: `+gzip`, `+zstd` or an empty
+/// string.
 pub(crate) fn suffix(path: &Path) -> io::Result<&'static str> {
     let mut start = Vec::new();
     File::open(path)?.take(MAGIC).read_to_end(&mut start)?;

@@ -1,4 +1,4 @@
-//! Reads an image's configuration file (the OCI image config, which docker's is too).
+//! Parses an image's configuration file. The OCI and Docker formats are the same.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::image::ImageConfig;
 use crate::limits::{CONFIG_BYTES, LAYERS};
 use crate::platform;
 
-/// What the store takes from a configuration file.
+/// The parts of a configuration file that the store uses.
 #[derive(Debug)]
 pub(crate) struct ParsedConfig {
     pub(crate) created: Option<String>,
@@ -35,7 +35,7 @@ struct RootFs {
     diff_ids: Vec<Digest>,
 }
 
-/// Docker writes `null` for what is not set.
+/// The `config` section. Docker writes `null` for unset fields.
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
 struct Section {
@@ -51,7 +51,7 @@ struct Section {
     healthcheck: Option<serde_json::Value>,
 }
 
-/// Reads a configuration and refuses one for other machines.
+/// Parses a configuration, and rejects it if it is for another platform.
 pub(crate) fn parse(bytes: &[u8]) -> Result<ParsedConfig, ImageError> {
     let refuse = |reason: String| ImageError::Manifest { what: "configuration", reason };
     if bytes.len() as u64 > CONFIG_BYTES {
@@ -62,16 +62,16 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<ParsedConfig, ImageError> {
         return Err(platform::refusal(format!("{}/{}", file.os, file.architecture)));
     }
     if file.rootfs.diff_ids.is_empty() {
-        return Err(refuse("it names no layers, so there is nothing to run".to_owned()));
+        return Err(refuse("it has no layers, so there is nothing to run".to_owned()));
     }
     if file.rootfs.diff_ids.len() > LAYERS {
-        return Err(refuse(format!("it names more than {LAYERS} layers")));
+        return Err(refuse(format!("it has more than {LAYERS} layers")));
     }
     let config = file.config.unwrap_or_default().into();
     Ok(ParsedConfig { created: file.created, config, diff_ids: file.rootfs.diff_ids })
 }
 
-/// The part of a configuration that says how the image is run. What is none says nothing.
+/// Parses the section that describes how to run the image. An invalid section yields the defaults.
 pub(crate) fn section(settings: &serde_json::Value) -> ImageConfig {
     Section::deserialize(settings).unwrap_or_default().into()
 }

@@ -1,18 +1,18 @@
-//! Digests: `sha256:` and 64 lower-case hexadecimal digits. The only way to one is through the check, so that a digest is safe to use
-//! as a file name.
+//! Content digests: `sha256:` followed by 64 lowercase hexadecimal digits. Every [`Digest`] is
+//! validated, so it is safe to use as a file name.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-/// A checked SHA-256 digest.
+/// A validated SHA-256 digest.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(crate) struct Digest(String);
 
 impl Digest {
-    /// Accepts `sha256:` and 64 lower-case hexadecimal digits, nothing else.
+    /// Parses `sha256:` followed by exactly 64 lowercase hexadecimal digits.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         if cluster_types::is_digest(text) {
             return Ok(Self(text.to_owned()));
@@ -21,23 +21,23 @@ impl Digest {
         Err(format!("`{}` is not a sha256 digest", shown.escape_debug()))
     }
 
-    /// The digest of these bytes.
+    /// Computes the digest of `bytes`.
     pub(crate) fn of(bytes: &[u8]) -> Self {
         Self::from_hash(Sha256::new_with_prefix(bytes))
     }
 
-    /// The digest of what a hash has seen.
+    /// Finalizes a hash and returns its digest.
     pub(crate) fn from_hash(hash: Sha256) -> Self {
         let hex: String = hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
         Self(format!("sha256:{hex}"))
     }
 
-    /// The 64 digits: a safe file name.
+    /// Returns the 64 hexadecimal digits, which are safe to use as a file name.
     pub(crate) fn hex(&self) -> &str {
         self.0.strip_prefix("sha256:").unwrap_or(&self.0)
     }
 
-    /// In full.
+    /// Returns the digest including its `sha256:` prefix.
     pub(crate) fn as_str(&self) -> &str {
         &self.0
     }

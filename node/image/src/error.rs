@@ -1,124 +1,125 @@
-//! Why the image store could not do what it was asked. The texts end up in `service ps` and in `cluster image …`.
+//! The errors of the image store. Their messages appear in `service ps` and `cluster image …`.
 //!
-//! Errors are cloneable because several callers may wait for one pull and all of them are told why it failed.
+//! Errors are cloneable because several callers can wait for the same pull, and each receives its
+//! error.
 
 use std::io;
 use std::sync::Arc;
 
-/// What went wrong with an image.
+/// An error from the image store or a registry.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ImageError {
-    /// The disk failed us, or is full.
+    /// An I/O operation failed, for example because the disk is full.
     #[error("{what}: {source}")]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         what: String,
-        /// What the system said.
+        /// The underlying error.
         source: Arc<io::Error>,
     },
     /// Another process has the store open.
     #[error("the image store {0} is in use by another process: give each daemon its own data directory")]
     Locked(String),
-    /// The archive is broken, hostile or of no known form.
-    #[error("the image archive is refused: {0}")]
+    /// The archive is corrupt, malicious or in an unknown format.
+    #[error("invalid image archive: {0}")]
     Archive(String),
-    /// A manifest, index or image configuration is broken, ambiguous or beyond the limits.
-    #[error("the image's {what} is refused: {reason}")]
+    /// A manifest, index or image configuration is malformed, ambiguous or exceeds a limit.
+    #[error("invalid image {what}: {reason}")]
     Manifest {
         /// `manifest`, `index` or `configuration`.
         what: &'static str,
-        /// Why.
+        /// The reason for the rejection.
         reason: String,
     },
-    /// A layer is broken or hostile. Nothing of it was kept.
-    #[error("layer {layer} is refused: {reason}")]
+    /// A layer is corrupt or malicious. None of it was stored.
+    #[error("invalid layer {layer}: {reason}")]
     Layer {
-        /// Its digest.
+        /// The layer's digest.
         layer: String,
-        /// Why, with the name of the offending entry.
+        /// The reason, including the name of the offending entry.
         reason: String,
     },
-    /// Content is not what its digest promises.
-    #[error("{what} does not match its digest: expected {expected}, got {found}; the source is damaged or lies")]
+    /// Content does not match its digest.
+    #[error("{what} does not match its digest: expected {expected}, got {found}; the source is corrupt or has been tampered with")]
     Digest {
-        /// What was checked.
+        /// A description of the content.
         what: String,
-        /// What was promised.
+        /// The expected digest.
         expected: String,
-        /// What came.
+        /// The actual digest.
         found: String,
     },
-    /// The image is for other machines.
-    #[error("the image is for {found}, this host is {host}")]
+    /// The image is for another platform.
+    #[error("the image is for {found}, but this host is {host}")]
     Platform {
-        /// What the image offers.
+        /// The platforms that the image supports.
         found: String,
-        /// What is needed here.
+        /// This host's platform.
         host: String,
     },
-    /// The text is no image reference.
+    /// The string is not a valid image reference.
     #[error(transparent)]
     Reference(#[from] cluster_types::InvalidImageRef),
-    /// No image here has that name, id or digest.
+    /// No local image has this name, ID or digest.
     #[error("no image `{0}` on this host")]
     Missing(String),
-    /// An id prefix fits several images.
-    #[error("`{0}` fits several images: give more digits of the id")]
+    /// An ID prefix matches several images.
+    #[error("`{0}` matches several images; use a longer ID prefix")]
     Ambiguous(String),
-    /// Containers use the image.
+    /// The image is in use by containers.
     #[error("image `{image}` is used by {users} container(s): remove them first")]
     InUse {
-        /// As it was named by the caller.
+        /// The image reference that the caller passed.
         image: String,
-        /// How many.
+        /// The number of containers.
         users: usize,
     },
-    /// The registry does not know the image.
-    #[error("{reference} does not exist in its registry (404 Not Found), or it is private and hidden from us")]
+    /// The image does not exist in the registry.
+    #[error("{reference} does not exist in its registry (404 Not Found), or is private and requires a login")]
     NotFound {
-        /// In full.
+        /// The full image reference.
         reference: String,
     },
-    /// The registry refused us.
-    #[error("not authorised to {action} {reference}: {reason}")]
+    /// The registry denied access.
+    #[error("not authorized to {action} {reference}: {reason}")]
     NotAuthorised {
         /// `pull` or `push`.
         action: &'static str,
-        /// In full.
+        /// The full image reference.
         reference: String,
-        /// What was refused.
+        /// The reason for the denial.
         reason: String,
     },
-    /// The registry could not be reached, or the connection broke.
+    /// The registry could not be reached, or the connection was lost.
     #[error("registry {registry} cannot be reached: {reason}")]
     Unreachable {
-        /// Host and port.
+        /// The registry's host and port.
         registry: String,
-        /// What failed.
+        /// The connection error.
         reason: String,
     },
-    /// The registry answered with something else than the content.
+    /// The registry returned an error or an invalid response.
     #[error("registry {registry} failed: {reason}")]
     Registry {
-        /// Host and port.
+        /// The registry's host and port.
         registry: String,
-        /// What it said.
+        /// A description of the response.
         reason: String,
     },
 }
 
 impl ImageError {
-    /// An error of the disk while doing `what`.
+    /// Creates an I/O error. `what` describes the operation that failed.
     pub(crate) fn io(what: impl Into<String>, source: impl Into<io::Error>) -> Self {
         Self::Io { what: what.into(), source: Arc::new(source.into()) }
     }
 
-    /// Whether the registry did not respond, as opposed to responding with an error.
+    /// Returns whether the registry did not respond, as opposed to responding with an error.
     pub(crate) fn is_unreachable(&self) -> bool {
         matches!(self, Self::Unreachable { .. })
     }
 
-    /// Whether the store's disk is full.
+    /// Returns whether the store's disk is full.
     pub(crate) fn is_full(&self) -> bool {
         matches!(self, Self::Io { source, .. } if matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded))
     }

@@ -1,4 +1,4 @@
-//! Layers and archives for the tests, also such as no honest tool would write.
+//! Builds layers and archives for tests, including malformed and malicious ones.
 
 use std::io::Write;
 
@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use crate::digest::Digest;
 use crate::platform;
 
-/// A tar in the making. Names are written as they are, evil or not.
+/// A tar builder that writes names without validating them.
 pub(crate) struct Tar(Vec<u8>);
 
-/// One header: `name`, `kind` as tar's type byte, and the rest usual.
+/// Creates a header with default metadata. `kind` is the tar type byte.
 pub(crate) fn header(name: &[u8], kind: u8, link: &[u8], size: u64) -> tar::Header {
     let mut header = tar::Header::new_ustar();
     header.set_mode(if kind == b'5' { 0o755 } else { 0o644 });
@@ -48,7 +48,7 @@ impl Tar {
         self.raw(&header(name.as_bytes(), b'1', target.as_bytes(), 0), b"")
     }
 
-    /// Extended headers for the next entry.
+    /// Adds PAX extended headers for the next entry.
     pub(crate) fn pax(self, records: &[(&str, &[u8])]) -> Self {
         let mut text = Vec::new();
         for (key, value) in records {
@@ -81,7 +81,7 @@ pub(crate) fn gzip(bytes: &[u8]) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-/// A configuration for layers given as uncompressed tars.
+/// Creates an image configuration for layers that are given as uncompressed tars.
 pub(crate) fn config(layers: &[Vec<u8>]) -> Value {
     let diff_ids: Vec<_> = layers.iter().map(|layer| Digest::of(layer)).collect();
     json!({
@@ -91,7 +91,7 @@ pub(crate) fn config(layers: &[Vec<u8>]) -> Value {
     })
 }
 
-/// What `docker save` writes of one image.
+/// Creates a `docker save` archive of one image.
 pub(crate) fn docker_archive(tag: &str, layers: &[Vec<u8>]) -> Vec<u8> {
     let config = config(layers).to_string();
     let config_name = format!("{}.json", Digest::of(config.as_bytes()).hex());
@@ -105,10 +105,11 @@ pub(crate) fn docker_archive(tag: &str, layers: &[Vec<u8>]) -> Vec<u8> {
     tar.file("manifest.json", json!([{"Config": config_name, "RepoTags": [tag], "Layers": names}]).to_string()).done()
 }
 
-/// An image in pieces, its layers compressed: what a registry or an OCI layout holds.
+/// An image's manifest and blobs, with compressed layers, as a registry or an OCI layout stores
+/// them.
 pub(crate) struct Pieces {
     pub(crate) manifest: Vec<u8>,
-    /// Configuration and layers.
+    /// The configuration and the layers.
     pub(crate) blobs: Vec<Vec<u8>>,
 }
 
@@ -127,7 +128,7 @@ pub(crate) fn pieces(layers: &[Vec<u8>]) -> Pieces {
     Pieces { manifest: manifest.to_string().into(), blobs: [vec![config], packed].concat() }
 }
 
-/// An OCI layout of one image; `annotations` go to its entry in the index.
+/// Creates an OCI layout of one image. `annotations` are set on its index entry.
 pub(crate) fn oci_archive(annotations: &Value, pieces: &Pieces) -> Vec<u8> {
     let mut entry = pointer("application/vnd.oci.image.manifest.v1+json", &pieces.manifest);
     entry["annotations"] = annotations.clone();
@@ -139,12 +140,12 @@ pub(crate) fn oci_archive(annotations: &Value, pieces: &Pieces) -> Vec<u8> {
     tar.done()
 }
 
-/// A small honest layer.
+/// Creates a small, valid layer.
 pub(crate) fn layer(text: &str) -> Vec<u8> {
     Tar::new().folder("etc/").file("etc/motd", text).done()
 }
 
-/// A file system of a few megabytes; gone at the end of the test.
+/// A file system of a few megabytes that is unmounted when dropped.
 pub(crate) struct Small(tempfile::TempDir);
 
 impl Small {

@@ -1,4 +1,5 @@
-//! Reads the `Healthcheck` section of an image's configuration, as docker writes it. Called when a container is made of the image.
+//! Parses the `Healthcheck` section of an image configuration, in Docker's format, when a container
+//! is created from the image.
 
 use std::time::Duration;
 
@@ -6,13 +7,13 @@ use cluster_types::{HealthSpec, HealthTest};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Docker leaves out what is not set, or writes 0.
+/// Docker omits unset fields or writes 0.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Section {
     #[serde(default)]
     test: Option<Vec<String>>,
-    /// Nanoseconds, like all durations here.
+    /// In nanoseconds, like the other durations.
     #[serde(default)]
     interval: i64,
     #[serde(default)]
@@ -25,7 +26,8 @@ struct Section {
     retries: i64,
 }
 
-/// The check of a section; none when it cannot be read: an image's mistake does not keep it from running.
+/// Parses the health check. Returns `None` if it is invalid, because a mistake there should not
+/// prevent the image from running.
 pub(crate) fn read(section: &Value) -> Option<HealthSpec> {
     let section = Section::deserialize(section).ok()?;
     let time = |nanos: i64| u64::try_from(nanos).ok().filter(|nanos| *nanos > 0).map(Duration::from_nanos);

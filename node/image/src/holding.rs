@@ -1,31 +1,31 @@
-//! What something takes of the host's disk, for those who look where it went.
+//! Types for reporting disk usage on a host.
 
-/// Things of one kind.
+/// The disk usage of one kind of object, such as images.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Holdings {
-    /// Bytes. What several of them share counts once.
+    /// The total size in bytes. Shared data is counted once.
     pub size: u64,
-    /// Bytes of them that nothing uses.
+    /// The number of bytes that are not in use.
     pub unused: u64,
-    /// Each of them.
+    /// The individual objects.
     pub things: Vec<Holding>,
 }
 
-/// One thing.
+/// The disk usage of one object.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Holding {
-    /// Its id.
+    /// The object's ID.
     pub id: String,
-    /// What people call it; empty when nothing.
+    /// The object's name, or empty if it has none.
     pub name: String,
-    /// Bytes, those that it shares with others too.
+    /// The size in bytes, including data shared with other objects.
     pub size: u64,
-    /// Whether something uses it.
+    /// Whether the object is in use.
     pub is_used: bool,
 }
 
 impl Holdings {
-    /// Of things that share nothing.
+    /// Sums up objects that share no data.
     #[must_use]
     pub fn of(things: Vec<Holding>) -> Self {
         let size = things.iter().map(|thing| thing.size).sum();

@@ -1,4 +1,4 @@
-//! What the store knows of one image, and what a container needs of it.
+//! An image's metadata and the configuration for running it.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -6,55 +6,59 @@ use std::path::PathBuf;
 use cluster_types::HealthSpec;
 use serde::{Deserialize, Serialize};
 
-/// An image that is complete on this host.
+/// An image that is fully available on this host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Image {
-    /// The digest of its configuration, `sha256:…`: docker's image id.
+    /// The image ID, as in Docker: the digest of the configuration, `sha256:…`.
     pub id: String,
-    /// Its names in full, sorted: `docker.io/library/web:1.9`. Empty when the last name went to another image.
+    /// The full names, sorted, such as `docker.io/library/web:1.9`. Empty if the last name was
+    /// moved to another image.
     pub names: Vec<String>,
-    /// The digest of its manifest, `sha256:…`. For a docker archive, which has none, that of the manifest made at import.
+    /// The digest of the manifest, `sha256:…`. A Docker archive has no manifest, so one is
+    /// generated on import.
     pub digest: String,
-    /// The digest of the index (manifest list) that it was chosen from, when it was.
+    /// The digest of the index (manifest list) that the image was selected from, if any.
     pub index: Option<String>,
-    /// When it was built, RFC 3339, as the image itself says.
+    /// The creation time from the image's configuration, in RFC 3339 format.
     pub created: Option<String>,
-    /// All its layers unpacked, in bytes; layers that it shares with other images are counted too.
+    /// The size of all unpacked layers in bytes, including layers shared with other images.
     pub size: u64,
-    /// How to run it.
+    /// The defaults for running the image.
     pub config: ImageConfig,
-    /// Its unpacked layers, lowest first, each once. Read-only: other images and containers share them.
+    /// The unpacked layer directories, lowest first, without duplicates. They are shared with other
+    /// images and containers and must not be modified.
     pub layers: Vec<PathBuf>,
 }
 
-/// How an image wants to be run. Everything here was written by the image's author: paths and names are to be resolved inside the
-/// container only.
+/// The defaults for running an image. All values come from the image's author, so paths and names
+/// must only be resolved inside the container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ImageConfig {
-    /// Fixed front of the command line.
+    /// The fixed first part of the command line.
     pub entrypoint: Vec<String>,
-    /// Command, or the default arguments of the entrypoint.
+    /// The command, or the default arguments of the entrypoint.
     pub cmd: Vec<String>,
-    /// `NAME=value` each.
+    /// Environment variables as `NAME=value`.
     pub env: Vec<String>,
-    /// Working directory; empty is `/`.
+    /// The working directory. Empty means `/`.
     pub workdir: String,
-    /// `user`, `uid`, `user:group` or `uid:gid`; empty is root.
+    /// `user`, `uid`, `user:group` or `uid:gid`. Empty means root.
     pub user: String,
-    /// Signal that asks it to stop, `SIGTERM` or a number; none is SIGTERM.
+    /// The stop signal, as a name or a number. Defaults to `SIGTERM`.
     pub stop_signal: Option<String>,
-    /// `80/tcp` each, sorted.
+    /// The exposed ports, sorted, such as `80/tcp`.
     pub exposed_ports: Vec<String>,
-    /// Paths that want a volume, sorted.
+    /// The paths that are declared as volumes, sorted.
     pub volumes: Vec<String>,
-    /// The author's labels.
+    /// The image's labels.
     pub labels: BTreeMap<String, String>,
-    /// HEALTHCHECK as it stands in the configuration (docker's `Test`, `Interval` in nanoseconds, and so on).
+    /// The raw `HEALTHCHECK` section in Docker's format (`Test`, `Interval` in nanoseconds, and so
+    /// on).
     pub healthcheck: Option<serde_json::Value>,
 }
 
 impl ImageConfig {
-    /// The check that the image's author wants; none where there is none, or one that nobody can read.
+    /// Returns the image's health check, or `None` if it is missing or invalid.
     #[must_use]
     pub fn health(&self) -> Option<HealthSpec> {
         crate::healthcheck::read(self.healthcheck.as_ref()?)

@@ -1,8 +1,9 @@
-//! The digest of a layer that was made here: of the tar that it would be. The files stay as the folder that they are, which the kernel has marked
-//! where something below is gone; in a tar that is said by names.
+//! Serializes a locally built layer as a tar and computes its digest. The layer stays on disk as an
+//! overlayfs directory; the kernel's whiteouts and opaque markers become `.wh.` entries in the tar.
 //!
-//! The same files give the same digest: in the order of their names, without users' names, times in whole seconds. The times in the folder are
-//! cut too, so that it is what other hosts unpack.
+//! The digest is reproducible: entries are sorted by name, user names are omitted, and timestamps
+//! are truncated to seconds. The timestamps in the directory are truncated too, so that it matches
+//! the layer that other hosts unpack.
 
 use std::collections::{BTreeSet, HashMap};
 use std::ffi::OsString;
@@ -19,30 +20,31 @@ use tar::{Builder, EntryType, Header};
 use crate::digest::Digest;
 use crate::limits::LAYER_BYTES;
 
-/// The capabilities that a file gives, on a disk and in a tar.
+/// The name of the file capabilities attribute, on disk and in a tar.
 const RIGHTS: &str = "security.capability";
 const RIGHTS_IN_TAR: &str = "SCHILY.xattr.security.capability";
-/// What is before the name of a file that is gone.
+/// The file name prefix that marks a deleted file.
 const GONE: &str = ".wh.";
 
-/// What a layer is like.
+/// The digest and sizes of a layer.
 pub(crate) struct Measure {
     pub(crate) digest: Digest,
-    /// Bytes of its tar.
+    /// The size of the tar in bytes.
     pub(crate) packed: u64,
-    /// Bytes of its files.
+    /// The total size of the files in bytes.
     pub(crate) size: u64,
-    /// It fits on top of the layers below alone.
+    /// Whether the layer is only valid on top of these particular lower layers.
     pub(crate) uses_lower: bool,
 }
 
-/// Measures a layer that lies on top of others, which are given lowest first. Later times than `latest` become that.
+/// Computes the digest and sizes of a layer on top of `below` (lowest first). Timestamps after
+/// `latest` are clamped to `latest`.
 pub(crate) fn measure(folder: &Path, below: &[PathBuf], latest: Option<i64>) -> io::Result<Measure> {
     let (hasher, size, uses_lower) = walk(folder, below, latest, Hasher { hash: Sha256::new(), length: 0 })?;
     Ok(Measure { digest: Digest::from_hash(hasher.hash), packed: hasher.length, size, uses_lower })
 }
 
-/// Writes the tar of a layer that was measured before.
+/// Writes the tar of a layer that has already been passed to [`measure`].
 pub(crate) fn pack(folder: &Path, below: &[PathBuf], into: impl Write) -> io::Result<()> {
     walk(folder, below, None, into).map(drop)
 }
@@ -77,7 +79,7 @@ struct Packer<'a, W: Write> {
     below: &'a [PathBuf],
     latest: i64,
     tar: Builder<W>,
-    /// The first name of each file with several.
+    /// The first path of each hard-linked file, by inode.
     names: HashMap<u64, PathBuf>,
     size: u64,
     uses_lower: bool,
@@ -103,7 +105,8 @@ impl<W: Write> Packer<'_, W> {
     fn add(&mut self, path: &Path) -> io::Result<()> {
         let whole = self.folder.join(path);
         let what = match fs::symlink_metadata(&whole) {
-            // A name for what is gone, and not in the folder.
+            // This is a whiteout name that was generated for an opaque directory and does not exist
+            // on disk.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return self.gone(path.to_owned()),
             what => what?,
         };
@@ -116,7 +119,9 @@ impl<W: Write> Packer<'_, W> {
             return Ok(());
         }
         if what.nlink() > 1 && kind.is_file() && self.is_below(path, &what)? {
-            // It was copied up for a further name, which stays. Its folder is packed already, with the time that it has now.
+            // The file was only copied up to create a hard link, so remove it and keep the new
+            // link. Its directory is already in the tar, so restore that directory's modification
+            // time.
             let above = whole.parent().unwrap_or(self.folder);
             let time = fs::symlink_metadata(above)?.mtime();
             fs::remove_file(&whole)?;
@@ -147,13 +152,13 @@ impl<W: Write> Packer<'_, W> {
         }
         self.size += what.len();
         if self.size > LAYER_BYTES {
-            return Err(io::Error::other(format!("its files have more than {} GiB, which no host would take", LAYER_BYTES >> 30)));
+            return Err(io::Error::other(format!("its files exceed the layer size limit of {} GiB", LAYER_BYTES >> 30)));
         }
         header.set_size(what.len());
         self.put(header, path, None, File::open(&whole)?)
     }
 
-    /// Whether the layers below have that very file at the same place.
+    /// Returns whether the lower layers have an identical file at the same path.
     fn is_below(&self, path: &Path, what: &Metadata) -> io::Result<bool> {
         let Some(other) = self.below.iter().rev().map(|layer| layer.join(path)).find(|path| path.symlink_metadata().is_ok()) else {
             return Ok(false);
@@ -174,9 +179,9 @@ impl<W: Write> Packer<'_, W> {
         self.put(header, &path, None, io::empty())
     }
 
-    /// What a header has no room for stands before it.
+    /// Appends an entry, preceded by PAX records for any values that do not fit in the header.
     fn put(&mut self, mut header: Header, path: &Path, link: Option<&Path>, content: impl io::Read) -> io::Result<()> {
-        // What a program may do, such as `ping`, is a part of it.
+        // Preserve file capabilities, which programs such as `ping` need.
         let (whole, mut rights) = (self.folder.join(path), [0_u8; 64]);
         let rights =
             lgetxattr(&whole, RIGHTS, &mut rights[..]).ok().filter(|_| header.entry_type().is_file()).map(|length| &rights[..length]);
@@ -214,7 +219,7 @@ fn header(what: &Metadata) -> Header {
     header.set_gid(what.gid().into());
     header.set_size(0);
     if kind.is_char_device() || kind.is_block_device() {
-        // Only an old header has no room for it.
+        // These calls only fail for the old tar header format.
         let _ = header.set_device_major(rustix::fs::major(what.rdev()));
         let _ = header.set_device_minor(rustix::fs::minor(what.rdev()));
     }
@@ -226,12 +231,12 @@ fn set_time(path: &Path, seconds: i64) -> io::Result<()> {
     Ok(utimensat(CWD, path, &Timestamps { last_access: time, last_modification: time }, AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
-/// Whether nothing of the layers below is seen in a folder.
+/// Returns whether the directory is opaque, which hides its content in the lower layers.
 fn is_opaque(folder: &Path) -> bool {
     lgetxattr(folder, "trusted.overlay.opaque", &mut [0_u8; 8][..]).is_ok_and(|length| length > 0)
 }
 
-/// The names that layers show in a folder.
+/// Returns the names that are visible in a directory when `layers` are stacked.
 fn below(layers: &[PathBuf], path: &Path) -> io::Result<BTreeSet<OsString>> {
     let (mut seen, mut gone) = (BTreeSet::new(), BTreeSet::new());
     for layer in layers.iter().rev() {
@@ -257,7 +262,7 @@ fn below(layers: &[PathBuf], path: &Path) -> io::Result<BTreeSet<OsString>> {
     Ok(seen)
 }
 
-/// Joins names without a way to text, which not all of them are.
+/// Concatenates file names, which are not necessarily valid UTF-8.
 trait ConcatOs {
     fn concat_os(&self) -> OsString;
 }

@@ -1,8 +1,10 @@
-//! The image store of a node: images by digest, imported from archives or pulled from registries, unpacked once and shared.
+//! A node's image store. Images are imported from archives or pulled from registries, stored by
+//! digest, unpacked once and shared between containers.
 //!
-//! It decides what of an image is trusted (every digest is checked, every path of a layer is resolved inside a jail) and owns the
-//! folder that images live in. It does not mount anything and runs nothing: the runtime stacks the folders that [`Image::layers`]
-//! names. Called by the runtime (`resolve`, `ensure`, `hold`) and by the agent for `cluster image …`.
+//! This crate owns the image directory and treats image content as untrusted: it verifies every
+//! digest and resolves every path of a layer inside a jail. It does not mount or run anything; the
+//! runtime mounts the directories in [`Image::layers`]. It is used by the runtime (`resolve`,
+//! `ensure`, `lease`) and by the agent for `cluster image …`.
 
 mod archive;
 mod compression;

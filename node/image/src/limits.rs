@@ -1,34 +1,36 @@
-//! How much an image may ask of this host before it is refused. Generous for real images, small against a bomb.
+//! Resource limits for images. They are generous for real images but stop decompression bombs.
 
-/// A manifest or an index, in bytes (the size that registries accept is the same 4 MiB).
+/// The maximum size of a manifest or index. Registries have the same 4 MiB limit.
 pub(crate) const MANIFEST_BYTES: u64 = 4 << 20;
-/// An image configuration, in bytes.
+/// The maximum size of an image configuration.
 pub(crate) const CONFIG_BYTES: u64 = 8 << 20;
-/// Layers of one image. overlayfs takes more; docker stops at 127.
+/// The maximum number of layers in an image. overlayfs supports more, but Docker stops at 127.
 pub(crate) const LAYERS: usize = 127;
-/// Entries of one manifest list or index.
+/// The maximum number of entries in a manifest list or index.
 pub(crate) const INDEX_ENTRIES: usize = 512;
-/// Indexes that are read to find one image, including nested ones.
+/// The maximum number of indexes, including nested ones, that are read to find one image.
 pub(crate) const INDEXES: usize = 8;
-/// Platforms of one image that are recorded for placement.
+/// The maximum number of platforms that are recorded for scheduling an image.
 pub(crate) const PLATFORMS: usize = 32;
-/// Files and links in an image archive.
+/// The maximum number of files and links in an image archive.
 pub(crate) const ARCHIVE_ENTRIES: u64 = 8192;
-/// All members of an image archive together, uncompressed, in bytes.
+/// The maximum uncompressed size of an image archive.
 pub(crate) const ARCHIVE_BYTES: u64 = 64 << 30;
-/// Files, folders and links in one layer.
+/// The maximum number of files, directories and links in a layer.
 pub(crate) const LAYER_ENTRIES: u64 = 2_000_000;
-/// One layer, uncompressed, in bytes.
+/// The maximum uncompressed size of a layer.
 pub(crate) const LAYER_BYTES: u64 = 32 << 30;
-/// Bytes that a layer may always write for each compressed byte. Beyond that it may use half of the free disk space.
+/// The number of bytes that a layer may always write per compressed byte. Beyond that, it may use
+/// up to half of the free disk space.
 pub(crate) const RATIO: u64 = 300;
-/// Below this many uncompressed bytes no ratio is suspicious.
+/// The uncompressed size below which any compression ratio is accepted.
 pub(crate) const RATIO_FROM: u64 = 128 << 20;
-/// Headers that describe one entry of a tar (long names, extended attributes), in bytes.
+/// The maximum size of the headers of one tar entry, including long names and extended attributes.
 pub(crate) const ENTRY_HEADERS: u64 = 1 << 20;
-/// A path inside a layer, in bytes; the kernel takes 4096 with its final zero.
+/// The maximum length of a path in a layer. The kernel allows 4096 bytes including the terminating
+/// NUL.
 pub(crate) const PATH_BYTES: usize = 4000;
-/// One name in a path, in bytes: the limit of Linux file systems.
+/// The maximum length of a path component, as on Linux file systems.
 pub(crate) const NAME_BYTES: usize = 255;
-/// Links that are followed from one member of an image archive to another.
+/// The maximum number of links that are followed between members of an image archive.
 pub(crate) const ARCHIVE_LINKS: usize = 8;

@@ -1,4 +1,5 @@
-//! Reads OCI and docker manifests and indexes, strictly: a document that could be taken for both is refused (CVE-2021-41190).
+//! Parses OCI and Docker manifests and indexes. A document that could be read as both a manifest
+//! and an index is rejected (CVE-2021-41190).
 
 use serde::Deserialize;
 
@@ -7,33 +8,33 @@ use crate::error::ImageError;
 use crate::limits::{INDEX_ENTRIES, INDEXES, LAYERS, MANIFEST_BYTES, PLATFORMS};
 use crate::platform;
 
-/// Media types of one image.
+/// The media types of an image manifest.
 pub(crate) const MANIFEST_TYPES: [&str; 2] =
     ["application/vnd.oci.image.manifest.v1+json", "application/vnd.docker.distribution.manifest.v2+json"];
-/// Media types of a choice of images.
+/// The media types of an image index.
 pub(crate) const INDEX_TYPES: [&str; 2] =
     ["application/vnd.oci.image.index.v1+json", "application/vnd.docker.distribution.manifest.list.v2+json"];
-/// Media types of an image's configuration.
+/// The media types of an image configuration.
 const CONFIG_TYPES: [&str; 2] = ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
 
-/// What a document that a registry or an archive calls a manifest is.
+/// A parsed manifest or index.
 #[derive(Debug)]
 pub(crate) enum Document {
-    /// One image.
+    /// The manifest of one image.
     Manifest(Manifest),
-    /// A choice of images.
+    /// The entries of an index.
     Index(Vec<Descriptor>),
 }
 
-/// One image: where its configuration and its layers are.
+/// An image manifest: the descriptors of the configuration and the layers.
 #[derive(Debug)]
 pub(crate) struct Manifest {
     pub(crate) config: Descriptor,
-    /// Lowest first.
+    /// The layers, lowest first.
     pub(crate) layers: Vec<Descriptor>,
 }
 
-/// A pointer to content.
+/// An OCI content descriptor.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Descriptor {
@@ -48,7 +49,7 @@ pub(crate) struct Descriptor {
     pub(crate) annotations: std::collections::BTreeMap<String, String>,
 }
 
-/// What an image in an index runs on.
+/// The platform of an index entry.
 #[derive(Debug, Clone, Deserialize)]
 pub(crate) struct Platform {
     #[serde(default)]
@@ -68,14 +69,14 @@ struct Raw {
     fs_layers: Option<serde_json::Value>,
 }
 
-/// Reads a manifest or an index.
+/// Parses a manifest or an index.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Document, ImageError> {
     if bytes.len() as u64 > MANIFEST_BYTES {
         return Err(refuse(format!("it is larger than {MANIFEST_BYTES} bytes")));
     }
     let raw: Raw = serde_json::from_slice(bytes).map_err(|error| refuse(error.to_string()))?;
     if raw.schema_version != 2 || raw.fs_layers.is_some() {
-        return Err(refuse("only schema version 2 is supported: push the image anew with a current tool"));
+        return Err(refuse("only schema version 2 is supported; push the image again with a current tool"));
     }
     let media_type = raw.media_type.unwrap_or_default();
     match (raw.config, raw.layers, raw.manifests) {
@@ -100,24 +101,24 @@ fn check_type(found: &str, fitting: &[&str]) -> Result<(), ImageError> {
     if found.is_empty() || fitting.contains(&found) {
         return Ok(());
     }
-    Err(refuse(format!("its media type `{}` does not fit its content", shown(found))))
+    Err(refuse(format!("its media type `{}` does not match its content", shown(found))))
 }
 
 fn manifest(config: Descriptor, layers: Vec<Descriptor>) -> Result<Manifest, ImageError> {
     if !config.media_type.is_empty() && !CONFIG_TYPES.contains(&config.media_type.as_str()) {
-        return Err(refuse(format!("it is no container image but an artifact of type `{}`", shown(&config.media_type))));
+        return Err(refuse(format!("it describes an artifact of type `{}`, not a container image", shown(&config.media_type))));
     }
     if layers.is_empty() || layers.len() > LAYERS {
-        return Err(refuse(format!("it has {} layers; 1 to {LAYERS} are accepted", layers.len())));
+        return Err(refuse(format!("it has {} layers; it must have between 1 and {LAYERS}", layers.len())));
     }
     let foreign = |layer: &&Descriptor| !layer.urls.is_empty() || layer.media_type.contains("foreign");
     if let Some(layer) = layers.iter().find(foreign) {
-        return Err(refuse(format!("layer {} is to be fetched from another host, which is not done", layer.digest)));
+        return Err(refuse(format!("layer {} is a foreign layer stored on another host, which is not supported", layer.digest)));
     }
     Ok(Manifest { config, layers })
 }
 
-/// The entry of an index that runs on this host: the first that says so.
+/// Returns the first index entry that matches this host's platform.
 pub(crate) fn choose(manifests: &[Descriptor]) -> Result<&Descriptor, ImageError> {
     let fits = |entry: &&Descriptor| entry.platform.as_ref().is_some_and(|p| p.os == "linux" && p.architecture == platform::architecture());
     if let Some(found) = manifests.iter().find(fits) {
@@ -130,19 +131,20 @@ pub(crate) fn choose(manifests: &[Descriptor]) -> Result<&Descriptor, ImageError
     }
     let offered = manifests.iter().filter_map(|entry| entry.platform.as_ref());
     let offered: Vec<_> = offered.take(16).map(|p| format!("{}/{}", shown(&p.os), shown(&p.architecture))).collect();
-    Err(platform::refusal(if offered.is_empty() { "no named platform".to_owned() } else { offered.join(", ") }))
+    Err(platform::refusal(if offered.is_empty() { "an unspecified platform".to_owned() } else { offered.join(", ") }))
 }
 
-/// Searches an index, and the indexes nested in it, for the manifest that runs on this host.
+/// A search through an index and its nested indexes for the manifest that matches this host's
+/// platform.
 #[derive(Default)]
 pub(crate) struct Search {
-    /// Nested indexes that name no platform and have not been read yet, the next one last.
+    /// A stack of nested indexes without a platform that have not been read yet.
     pending: Vec<Descriptor>,
     read: usize,
 }
 
 impl Search {
-    /// Takes the entries of the index that was read last, and returns the document to read next.
+    /// Takes the entries of the index that was just read and returns the descriptor to read next.
     pub(crate) fn next(&mut self, listed: &[Descriptor]) -> Result<Descriptor, ImageError> {
         self.read += 1;
         if self.read > INDEXES {
@@ -157,8 +159,8 @@ impl Search {
     }
 }
 
-/// The distinct platforms of an image's parts, without attestations. Empty, which allows any node, when a part names no platform or
-/// there are too many.
+/// Returns the distinct platforms of an image, ignoring attestations. Returns an empty list, which
+/// allows any node, if an entry has no platform or there are too many.
 pub(crate) fn platforms(named: impl IntoIterator<Item = Option<Platform>>) -> Vec<cluster_types::Platform> {
     let is_word = |word: &str| (1..=32).contains(&word.len()) && word.bytes().all(|byte| byte.is_ascii_alphanumeric());
     let mut found = std::collections::BTreeSet::new();
@@ -173,7 +175,7 @@ pub(crate) fn platforms(named: impl IntoIterator<Item = Option<Platform>>) -> Ve
 }
 
 impl Platform {
-    /// Whether an image for it runs here.
+    /// Returns whether images for this platform run on this host.
     pub(crate) fn runs_here(&self) -> bool {
         platform::runs_here(&self.os, &self.architecture)
     }
@@ -183,7 +185,7 @@ fn refuse(reason: impl Into<String>) -> ImageError {
     ImageError::Manifest { what: "manifest", reason: reason.into() }
 }
 
-/// Text from outside, short and without control characters.
+/// Truncates untrusted text and escapes its control characters.
 fn shown(text: &str) -> String {
     text.chars().take(100).collect::<String>().escape_debug().to_string()
 }

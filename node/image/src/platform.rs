@@ -1,8 +1,9 @@
-//! Which images run on this host: Linux, and the processor that this program was compiled for.
+//! Matches image platforms against this host: Linux, on the CPU architecture that this binary was
+//! compiled for.
 
 use crate::error::ImageError;
 
-/// This host's processor, as images name it.
+/// Returns the OCI name of this host's CPU architecture.
 pub(crate) fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -13,12 +14,13 @@ pub(crate) fn architecture() -> &'static str {
     }
 }
 
-/// Whether an image for this system and processor runs here. An empty text is a wildcard: old images say nothing.
+/// Returns whether an image for this OS and architecture runs on this host. An empty string matches
+/// anything, because old images omit these fields.
 pub(crate) fn runs_here(os: &str, arch: &str) -> bool {
     (os.is_empty() || os == "linux") && (arch.is_empty() || arch == architecture())
 }
 
-/// The refusal of an image that is for `found` only.
+/// Returns the error for an image that only supports the platforms in `found`.
 pub(crate) fn refusal(found: impl Into<String>) -> ImageError {
     ImageError::Platform { found: found.into(), host: format!("linux/{}", architecture()) }
 }

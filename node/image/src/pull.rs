@@ -1,7 +1,9 @@
-//! Pulls an image from a registry: manifest, configuration and layers, each checked against its digest before it is taken in.
+//! Pulls an image from a registry. The manifest, configuration and layers are each verified against
+//! their digest before they are stored.
 //!
-//! Layers that other images have brought are not downloaded again. What a broken pull has brought stays until the store is swept, so that
-//! the next attempt continues with the missing layers; nothing of it is visible as an image. Callers that want the same image at the same time share one pull.
+//! Layers that are already in the store are not downloaded again. The blobs of a failed pull are
+//! kept until the next sweep, so a retry only downloads the missing layers, but they are not
+//! visible as an image. Concurrent pulls of the same image are merged into one.
 
 mod blob;
 mod challenge;
@@ -45,24 +47,26 @@ use sources::Purpose;
 pub use survey::Survey;
 pub(crate) use survey::survey;
 
-/// Layers that are downloaded at the same time.
+/// The maximum number of layers that are downloaded concurrently.
 const PARALLEL: usize = 3;
-/// Bytes on the disk for each byte that is downloaded: the packed layer and, as a rule, thrice that unpacked.
+/// The estimated disk space per downloaded byte: the compressed layer, plus typically three times
+/// its size when unpacked.
 const UNPACKED: u64 = 4;
 
-/// Who asks: name and password.
+/// A user name and password.
 pub type Credentials = (String, String);
-/// The user name that marks a password as an identity token, which is an OAuth2 refresh token. Docker's credential helpers use it too.
+/// The user name that marks a password as an identity token, which is an OAuth2 refresh token.
+/// Docker's credential helpers use it too.
 pub const IDENTITY_TOKEN: &str = "<token>";
-/// Provides the stored credentials for a registry, or the reason why its credential helper failed.
+/// Returns the stored credentials for a registry, or the error from its credential helper.
 pub type Logins = Arc<dyn Fn(String) -> BoxFuture<'static, Result<Option<StoredLogin>, String>> + Send + Sync>;
 
-/// A login that the cluster has stored.
+/// Registry credentials that are stored in the cluster.
 #[derive(Clone)]
 pub struct StoredLogin {
-    /// The user and the password.
+    /// The user name and password.
     pub credentials: Credentials,
-    /// The token server, as `host[:port]`, that was accepted with the login.
+    /// The token server, as `host[:port]`, that was accepted at login.
     pub token_server: Option<String>,
 }
 
@@ -76,7 +80,8 @@ type Report = Arc<dyn Fn(PullProgress) + Send + Sync>;
 pub(crate) struct Pulls(Mutex<HashMap<Key, WeakShared<Running>>>);
 
 impl Pulls {
-    /// Joins the pull with this key, or starts it. It is given up when nobody waits for it any more.
+    /// Joins the pull with this key, or starts it. The pull is canceled when its last waiter is
+    /// dropped.
     fn join(&self, key: Key, start: impl FnOnce() -> Running) -> Shared<Running> {
         let mut running = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         running.retain(|_, pull| pull.upgrade().is_some_and(|pull| pull.peek().is_none()));
@@ -89,7 +94,7 @@ impl Pulls {
     }
 }
 
-/// Pulls an image, or waits for the pull of it that is under way.
+/// Pulls an image, or waits for a pull of the same image that is already in progress.
 pub(crate) async fn pull(inner: &Arc<Inner>, image: &ImageRef, credentials: Option<Credentials>, report: Report) -> Outcome {
     let key = (image.to_string(), credentials.clone());
     let start = || {
@@ -99,24 +104,25 @@ pub(crate) async fn pull(inner: &Arc<Inner>, image: &ImageRef, credentials: Opti
     inner.pulls.join(key, start).await
 }
 
-/// The digest that a registry has for a tag now.
+/// Returns the digest that the tag currently points to in its registry.
 pub(crate) async fn look_up(inner: &Inner, image: &ImageRef) -> Result<String, ImageError> {
     let resolve = |registry| async move { Ok(manifests::resolve(inner, &registry).await?.to_string()) };
     sources::first(inner, image, None, Purpose::Lookup, resolve).await
 }
 
-/// The manifest or the index that an image names by its digest, from its registry outside.
+/// Fetches a manifest or index by digest from the image's external registry.
 pub(crate) async fn describe(inner: &Inner, image: &ImageRef) -> Result<Vec<u8>, ImageError> {
     let digest = image.digest.as_deref().ok_or_else(|| ImageError::Missing(image.to_string()))?;
     sources::first(inner, image, None, Purpose::Lookup, |registry| async move { manifests::by_digest(inner, &registry, digest).await })
         .await
 }
 
-/// Tries a login. With `may_learn`, a verified registry may name any HTTPS token server; that is returned if it was not trusted before.
+/// Checks credentials against a registry. With `may_learn`, a registry with a verified certificate
+/// may name any HTTPS token server, which is returned if it was not already trusted.
 pub(crate) async fn enter(inner: &Inner, registry: &str, credentials: Credentials, may_learn: bool) -> Result<Option<String>, ImageError> {
     // The name becomes part of a URL and of a path.
     if format!("{registry}/image").parse::<ImageRef>().is_err() {
-        return Err(ImageError::Registry { registry: registry.escape_debug().to_string(), reason: "it is not HOST[:PORT]".to_owned() });
+        return Err(ImageError::Registry { registry: registry.escape_debug().to_string(), reason: "the address must have the form HOST[:PORT]".to_owned() });
     }
     let nothing = ImageRef { registry: registry.to_owned(), repository: String::new(), tag: None, digest: None };
     let registry = if nothing.is_own() {
@@ -127,7 +133,7 @@ pub(crate) async fn enter(inner: &Inner, registry: &str, credentials: Credential
     registry.enter(may_learn).await
 }
 
-/// A layer as a registry sends it. Nothing of it is checked.
+/// Streams a layer from a registry without verifying it.
 pub(crate) async fn layer(
     inner: &Inner,
     image: ImageRef,
@@ -146,13 +152,14 @@ async fn run(inner: &Arc<Inner>, image: &ImageRef, credentials: Option<Credentia
     outcome
 }
 
-/// A name that the cluster has is the cluster's, and what is named by its digest is the same everywhere: it is asked first.
+/// Pulls from the cluster registry first, then from external sources. The cluster's tags take
+/// precedence, and content that is referenced by digest is the same everywhere.
 async fn fetch_near(inner: &Arc<Inner>, image: &ImageRef, credentials: Option<Credentials>, report: Report) -> Outcome {
     let from = |registry| fetch(inner, image, registry, Arc::clone(&report));
     let external = sources::first(inner, image, credentials, Purpose::Transfer, from);
     let Some(near) = inner.own_registry.get().cloned() else {
         if image.is_own() {
-            let reason = "this host's registry does not answer".to_owned();
+            let reason = "the registry on this host is not responding".to_owned();
             return Err(ImageError::Unreachable { registry: image.registry.clone(), reason });
         }
         return external.await;
@@ -164,7 +171,8 @@ async fn fetch_near(inner: &Arc<Inner>, image: &ImageRef, credentials: Option<Cr
     match from(own.in_place_of(&image.registry)).await {
         Err(missing) if !missing.is_full() => {
             let fetched = external.await;
-            // A registry that never had the image says less than the cluster, which has it and cannot give it now.
+            // If the cluster has the image but cannot serve it right now, its error is more useful
+            // than that of an external registry that may never have had the image.
             fetched.map_err(|error| if matches!(missing, ImageError::NotFound { .. }) { error } else { missing })
         }
         outcome => outcome,
@@ -198,7 +206,8 @@ async fn fetch(inner: &Arc<Inner>, image: &ImageRef, registry: Registry, report:
     .await
 }
 
-/// The layers that must come, room made for them; and the promise that the others stay.
+/// Frees disk space for the missing layers and returns them, along with leases on the layers that
+/// are already present.
 async fn missing(inner: &Arc<Inner>, manifest: &Manifest, report: &Report) -> Result<(Vec<Descriptor>, Vec<Hold>), ImageError> {
     let (inner, id) = (Arc::clone(inner), manifest.config.digest.clone());
     let (layers, report) = (manifest.layers.clone(), Arc::clone(report));
@@ -222,7 +231,8 @@ async fn missing(inner: &Arc<Inner>, manifest: &Manifest, report: &Report) -> Re
     .await
 }
 
-/// The manifest for this host, and the index it came from.
+/// Fetches the manifest for this host's platform. Also returns the digest of the index that listed
+/// it.
 async fn choose(inner: &Inner, registry: &Registry) -> Result<(Vec<u8>, Option<Digest>, Manifest), ImageError> {
     let mut bytes = manifests::named(inner, registry).await?;
     let (mut index, mut search) = (None, Search::default());
@@ -236,7 +246,8 @@ async fn choose(inner: &Inner, registry: &Registry) -> Result<(Vec<u8>, Option<D
     }
 }
 
-/// What the image is called here. A tag beside a digest is not taken over: it may mean another image by now.
+/// Returns the name to store the image under. If the reference has a digest, its tag is dropped,
+/// because the tag may now point to another image.
 fn name(image: &ImageRef) -> String {
     let tag = if image.digest.is_some() { None } else { image.tag.clone() };
     ImageRef { tag, ..image.clone() }.to_string()

@@ -1,7 +1,8 @@
-//! The store itself: a folder with content by digest, unpacked layers and one index, and what may be asked of it.
+//! The image store: a directory with blobs by digest, unpacked layers and an index.
 //!
-//! Nothing is visible before it is whole: content is checked, unpacked in a temporary folder, flushed and renamed, and the index, written
-//! last, is what makes an image exist. Everything that the index does not refer to is swept away when the store is opened.
+//! An image only becomes visible when it is complete. Content is verified, unpacked into a
+//! temporary directory, synced and renamed, and the index is written last. Anything that the index
+//! does not reference is deleted when the store is opened.
 
 mod admit;
 mod built;
@@ -39,23 +40,26 @@ use index::Index;
 pub use parts::{Heir, Part};
 pub use reclaim::Removed;
 
-/// How a store behaves.
+/// The configuration of an image store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoreConfig {
-    /// Registries, as `host[:port]` or as subnets, whose certificates are not verified and that may use plain HTTP. All others need
-    /// HTTPS, except on loopback.
+    /// Registries, as `host[:port]` or as subnets, whose certificates are not verified and that may
+    /// use plain HTTP. All others need HTTPS, except on loopback.
     pub insecure: Vec<String>,
-    /// Pairs of a registry and a token server, both as `host[:port]`, to which that registry's password may be sent.
+    /// Pairs of a registry and a token server, both as `host[:port]`, to which that registry's
+    /// password may be sent.
     pub token_servers: Vec<(String, String)>,
     /// Mirrors, in the order in which they are tried.
     pub mirrors: Vec<Mirror>,
-    /// Directories with one subdirectory of certificates for each registry, like Docker's `/etc/docker/certs.d`.
+    /// Directories with one subdirectory of certificates for each registry, like Docker's
+    /// `/etc/docker/certs.d`.
     pub certificate_dirs: Vec<PathBuf>,
-    /// The pause before the second attempt of a request. It doubles with each further attempt.
+    /// The delay before the first retry of a request. It doubles with each further attempt.
     pub retry_pause: Duration,
-    /// How long a registry may take for an answer, and for each further 64 KiB of a download. One that is slower is given up.
+    /// The timeout for a registry's response, and for each further 64 KiB of a download.
     pub stall_timeout: Duration,
-    /// Bytes that builds may remember beyond what images have. A tenth of the disk when absent, and 20 GiB at most.
+    /// The size limit of the build cache in bytes, excluding layers that belong to images. Defaults
+    /// to a tenth of the disk, up to 20 GiB.
     pub cache: Option<u64>,
 }
 
@@ -88,13 +92,14 @@ pub(crate) struct Inner {
     pub(crate) pulls: Pulls,
     heir: OnceLock<Heir>,
     pub(crate) logins: OnceLock<Logins>,
-    /// Where the registry of this host's cluster answers.
+    /// The address of the cluster registry on this host.
     pub(crate) own_registry: OnceLock<String>,
-    /// Held while layers are unpacked or swept: one at a time, so that neither sees the other half-way.
+    /// Held while layers are unpacked or deleted, so that these operations never see each other's
+    /// partial state.
     building: Mutex<()>,
-    /// Held while the cache's file is written.
+    /// Held while the build cache file is written.
     saving: Mutex<()>,
-    /// What may not be on the disk yet.
+    /// The paths that may not have been synced to disk yet.
     fresh: Fresh,
     state: Mutex<State>,
 }
@@ -103,13 +108,14 @@ pub(crate) struct Inner {
 struct State {
     index: Index,
     cache: Cache,
-    /// Content that an import or pull in progress has brought and the index does not refer to yet.
+    /// Reference counts of blobs that belong to a running import or pull and are not in the index
+    /// yet.
     pins: BTreeMap<Digest, usize>,
-    /// Containers of each image, by its manifest's digest.
+    /// The number of leases on each image, by manifest digest.
     holds: BTreeMap<Digest, usize>,
 }
 
-/// A promise that a container uses an image: while it lives, the image cannot be removed.
+/// A guard that marks an image as in use. The image cannot be removed until the lease is dropped.
 #[derive(Debug)]
 pub struct Hold {
     store: ImageStore,
@@ -117,18 +123,20 @@ pub struct Hold {
 }
 
 impl ImageStore {
-    /// Opens the store in `dir`, which is made (mode 0700) where missing, with HTTPS for every registry.
+    /// Opens the store in `dir` with the default configuration, which requires HTTPS for
+    /// registries. Creates `dir` with mode 0700 if it is missing.
     ///
     /// # Errors
-    /// [`ImageError::Locked`] when another process has it open; [`ImageError::Io`] when the disk fails.
+    /// Returns [`ImageError::Locked`] if another process has the store open, or [`ImageError::Io`]
+    /// on a disk error.
     pub fn open(dir: &Path) -> Result<Self, ImageError> {
         Self::open_with(dir, StoreConfig::default())
     }
 
-    /// Opens the store in `dir` with other settings.
+    /// Opens the store in `dir` with the given configuration.
     ///
     /// # Errors
-    /// As [`ImageStore::open`].
+    /// See [`ImageStore::open`].
     pub fn open_with(dir: &Path, config: StoreConfig) -> Result<Self, ImageError> {
         let disk = Disk::open(dir)?;
         let index = index::load(&disk)?;
@@ -154,23 +162,26 @@ impl ImageStore {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// Imports every image of an OCI archive or a `docker save` archive, plain, gzip or zstd. `name` replaces the name in the archive,
-    /// which must then hold one image.
+    /// Imports every image from an OCI or `docker save` archive, which may be compressed. If `name`
+    /// is given, it replaces the name in the archive, which must then contain exactly one image.
     ///
     /// # Errors
-    /// Why the archive, a layer or a digest in it was refused; nothing of the archive is visible then.
+    /// Fails if the archive, a layer or a digest is invalid. No partial image is visible
+    /// afterwards.
     pub async fn import(&self, reader: impl Read + Send + 'static, name: Option<&str>) -> Result<Vec<Image>, ImageError> {
         let name = name.map(str::parse::<ImageRef>).transpose()?;
         let inner = Arc::clone(&self.inner);
         blocking(move || archive::import(&inner, reader, name.as_ref())).await
     }
 
-    /// Pulls an image, also when one of that name is here already. Concurrent pulls of one image with the same credentials (name and
-    /// password) are one pull. `progress` is called from async workers and must not block.
+    /// Pulls an image, even if one with that name is already present. Concurrent pulls of the same
+    /// image with the same credentials are merged. `progress` is called on async worker threads and
+    /// must not block.
     ///
     /// # Errors
-    /// The true cause: [`ImageError::NotAuthorised`], [`ImageError::NotFound`], [`ImageError::Unreachable`], [`ImageError::Registry`], or
-    /// why the content was refused; nothing of the image is visible then.
+    /// Returns [`ImageError::NotAuthorized`], [`ImageError::NotFound`],
+    /// [`ImageError::Unreachable`], [`ImageError::Registry`], or the reason why the content is
+    /// invalid. No partial image is visible afterwards.
     pub async fn pull(
         &self,
         image: &ImageRef,
@@ -180,11 +191,11 @@ impl ImageStore {
         pull::pull(&self.inner, image, credentials, Arc::new(progress)).await
     }
 
-    /// The image that a reference means, pulled when it is not here, with the promise that it stays. An image that is here costs no call
-    /// to a registry.
+    /// Returns an image and a lease on it, and pulls the image first if it is missing. No registry
+    /// is contacted if the image is present.
     ///
     /// # Errors
-    /// As [`ImageStore::pull`].
+    /// See [`ImageStore::pull`].
     pub async fn ensure(&self, reference: &str) -> Result<(Image, Hold), ImageError> {
         if let Ok(found) = self.take(reference) {
             return Ok(found);
@@ -201,11 +212,11 @@ impl ImageStore {
         Ok((image, hold))
     }
 
-    /// What a tag means now, as a digest that means it for ever: its registry's word. An image that was imported under this name is its own,
-    /// so no registry is asked: its id.
+    /// Returns the digest that a tag currently points to in its registry. If an image was imported
+    /// under this name, returns its ID without contacting a registry.
     ///
     /// # Errors
-    /// Why the registry does not say.
+    /// Fails if the registry lookup fails.
     pub async fn look_up(&self, image: &ImageRef) -> Result<String, ImageError> {
         let imported =
             self.inner.state().index.find(&image.to_string()).ok().filter(|found| !found.fetched).map(|found| found.id.to_string());
@@ -215,8 +226,8 @@ impl ImageStore {
         }
     }
 
-    /// The image that a reference means here: a name (normalised as docker does), a digest, an id or a unique beginning of one. Never
-    /// asks a registry.
+    /// Finds a local image by name (normalized as in Docker), digest, ID or unique ID prefix. Never
+    /// contacts a registry.
     #[must_use]
     pub fn resolve(&self, reference: &str) -> Option<Image> {
         let state = self.inner.state();
@@ -224,7 +235,7 @@ impl ImageStore {
         Some(state.index.image(record, &self.inner.disk))
     }
 
-    /// Every image, ordered by id.
+    /// Returns all images, ordered by ID.
     #[must_use]
     pub fn list(&self) -> Vec<Image> {
         let state = self.inner.state();
@@ -233,67 +244,71 @@ impl ImageStore {
         images
     }
 
-    /// Bytes of all unpacked layers, those that several images share counted once, and of what builds remember.
+    /// Returns the total size in bytes of the unpacked layers and the build cache. Shared layers
+    /// are counted once.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         let state = self.inner.state();
         state.index.bytes() + state.cache.bytes(&state.index)
     }
 
-    /// Marks an image as used by a container, until the promise is dropped. After a restart of the agent the runtime asks again for
-    /// each container that it takes over.
+    /// Marks an image as in use until the lease is dropped. After an agent restart, the runtime
+    /// acquires a new lease for each container that it recovers.
     ///
     /// # Errors
-    /// [`ImageError::Missing`] or [`ImageError::Ambiguous`].
+    /// Returns [`ImageError::Missing`] or [`ImageError::Ambiguous`].
     pub fn hold(&self, reference: &str) -> Result<Hold, ImageError> {
         let mut state = self.inner.state();
         let digest = state.index.find(reference)?.digest.clone();
         Ok(self.inner.hold(&mut state, digest))
     }
 
-    /// Removes a name, and the image with it when that was its last name; given by id or digest, the image with all its names.
-    /// Layers that other images share stay.
+    /// Removes a name, and the image too if that was its last name. Given an ID or digest, removes
+    /// the image and all its names. Layers that are shared with other images are kept.
     ///
     /// # Errors
-    /// [`ImageError::InUse`] while containers use the image; [`ImageError::Missing`] or [`ImageError::Ambiguous`].
+    /// Returns [`ImageError::InUse`] while containers use the image, [`ImageError::Missing`] or
+    /// [`ImageError::Ambiguous`].
     pub async fn remove(&self, reference: &str) -> Result<Removed, ImageError> {
         let inner = Arc::clone(&self.inner);
         let reference = reference.to_owned();
         blocking(move || reclaim::remove(&inner, &reference)).await
     }
 
-    /// Takes a name away, if an image has it. The image stays, also when that was its last one.
+    /// Removes a name, if it exists. The image is kept even if that was its last name.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on a disk error.
     pub async fn untag(&self, name: &ImageRef) -> Result<Removed, ImageError> {
         let (inner, name) = (Arc::clone(&self.inner), name.to_string());
         blocking(move || reclaim::untag(&inner, name)).await
     }
 
-    /// Gives up what builds remember beyond images, but for the steps that `stays` says it of. It is told when each was made, by RFC 3339.
+    /// Removes build cache entries whose layers belong to no image, except those for which `stays`
+    /// returns true. `stays` receives the entry's creation time in RFC 3339 format.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on a disk error.
     pub async fn forget_steps(&self, stays: impl Fn(&str) -> bool + Send + 'static) -> Result<Removed, ImageError> {
         let inner = Arc::clone(&self.inner);
         blocking(move || reclaim::forget_steps(&inner, stays)).await
     }
 
-    /// Removes the images that no container uses and no tag names, and what builds remember beyond images; with `all` also images that a tag
-    /// names.
+    /// Removes unused, untagged images and the build cache entries whose layers belong to no image.
+    /// With `all`, also removes unused tagged images.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on a disk error.
     pub async fn prune(&self, all: bool) -> Result<Removed, ImageError> {
         let inner = Arc::clone(&self.inner);
         blocking(move || reclaim::prune(&inner, all)).await
     }
 
-    /// Removes unused images while the disk is nearly full, the longest unused first. Only such as a registry has: they can come again.
+    /// Removes unused images, least recently used first, while the disk is nearly full. Only images
+    /// that can be pulled again are removed.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on a disk error.
     pub async fn make_room(&self) -> Result<Removed, ImageError> {
         let inner = Arc::clone(&self.inner);
         blocking(move || inner.make_room(0)).await
@@ -322,32 +337,34 @@ impl Inner {
         self.building.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Keeps an image that is in the index.
+    /// Acquires a lease on an image that is in the index.
     fn hold(self: &Arc<Self>, state: &mut State, digest: Digest) -> Hold {
         *state.holds.entry(digest.clone()).or_default() += 1;
         Hold { store: ImageStore { inner: Arc::clone(self) }, digest }
     }
 
-    /// Starts keeping content that is not part of an image yet.
+    /// Creates an empty set of pins for blobs that are not part of an image yet.
     pub(crate) fn pins(self: &Arc<Self>) -> Pins {
         Pins { inner: Arc::clone(self), digests: Vec::new() }
     }
 }
 
-/// Content that must not be swept away while an import or pull works on it.
+/// A guard that protects blobs from deletion while an import or pull uses them.
 pub(crate) struct Pins {
     inner: Arc<Inner>,
     digests: Vec<Digest>,
 }
 
 impl Pins {
-    /// Keeps this content as long as `self` lives.
+    /// Pins a blob until `self` is dropped.
     pub(crate) fn add(&mut self, digest: &Digest) {
         *self.inner.state().pins.entry(digest.clone()).or_default() += 1;
         self.digests.push(digest.clone());
     }
 
-    /// The content is part of images now. What they do not need any more, their packed layers, goes, unless another pull works on it.
+    /// Releases the pins after the images have been added. Blobs that are no longer needed (the
+    /// compressed layers) are passed to the [`LayerSink`] and removed, unless another pull has
+    /// pinned them.
     pub(crate) fn settle(mut self) {
         let mut state = self.inner.state();
         let needed = state.index.blobs();
@@ -381,10 +398,10 @@ fn release(counts: &mut BTreeMap<Digest, usize>, digest: &Digest) {
     }
 }
 
-/// Runs work that blocks on the disk away from the async workers.
+/// Runs blocking disk I/O outside the async worker threads.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, ImageError> + Send + 'static) -> Result<T, ImageError> {
     let joined = tokio::task::spawn_blocking(work).await;
-    joined.unwrap_or_else(|error| Err(ImageError::io("image work was broken off", std::io::Error::other(error))))
+    joined.unwrap_or_else(|error| Err(ImageError::io("an image store operation was aborted", std::io::Error::other(error))))
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
-//! A tar stream under watch: hashes what passes, and stops a stream that asks for too much.
+//! A reader that hashes a tar stream and enforces size limits. It is used for layers and image
+//! archives.
 //!
-//! The tar parser reads headers (long names, extended attributes) into memory, as long as the archive says: an allowance around each
-//! step to the next entry keeps that small. Used for layers and for image archives.
+//! The tar parser reads headers (long names, extended attributes) into memory at whatever size the
+//! archive declares, so a separate limit applies while it advances to the next entry.
 
 use std::cell::{Cell, RefCell};
 use std::io::{self, Read};
@@ -21,24 +22,25 @@ pub(crate) struct Tape<R> {
     allowance: Allowance,
 }
 
-/// Bytes that may still be read before the next change of the allowance.
+/// A handle that switches the header size limit on and off.
 #[derive(Clone)]
 pub(crate) struct Allowance(Rc<Watch>);
 
 struct Watch {
     left: Cell<u64>,
-    /// A copy of what the parser has read while it looks for the next entry.
+    /// A copy of the bytes that the parser has read while advancing to the next entry.
     headers: RefCell<Option<Vec<u8>>>,
 }
 
 impl Allowance {
-    /// While the parser looks for the next entry.
+    /// Applies the header limit. Call this before the parser advances to the next entry.
     pub(crate) fn headers(&self) {
         self.0.left.set(ENTRY_HEADERS);
         self.0.headers.replace(Some(Vec::new()));
     }
 
-    /// While an entry's content is read. Returns the bytes that were read since [`Self::headers`].
+    /// Lifts the header limit for reading an entry's content. Returns the bytes that were read
+    /// since [`Self::begin_headers`].
     pub(crate) fn content(&self) -> Vec<u8> {
         self.0.left.set(u64::MAX);
         self.0.headers.take().unwrap_or_default()
@@ -46,18 +48,18 @@ impl Allowance {
 }
 
 impl<R: Read> Tape<R> {
-    /// Watches a stream of at most `limit` bytes.
+    /// Wraps a stream and limits it to `limit` bytes.
     pub(crate) fn new(inner: R, limit: u64) -> Self {
         let allowance = Allowance(Rc::new(Watch { left: Cell::new(u64::MAX), headers: RefCell::default() }));
         Self { inner, hash: Sha256::new(), seen: 0, limit, allowance }
     }
 
-    /// The handle that says what is being read.
+    /// Returns the handle that controls the header limit.
     pub(crate) fn allowance(&self) -> Allowance {
         self.allowance.clone()
     }
 
-    /// Reads what follows the archive's end, and gives the digest of everything.
+    /// Reads any data after the end of the archive and returns the digest of the whole stream.
     pub(crate) fn finish(mut self) -> io::Result<Digest> {
         self.allowance.content();
         io::copy(&mut self, &mut io::sink())?;

@@ -1,8 +1,9 @@
-//! Unpacks one layer into a folder, in the form that overlayfs stacks.
+//! Unpacks one layer into a directory in overlayfs format.
 //!
-//! A layer is hostile until proven otherwise: every entry goes through the [`Jail`](jail::Jail), which works relative to the layer's
-//! own folder and follows no link. Devices are left out, because a container gets its own `/dev` and no other. Called by the store,
-//! for a temporary folder that only becomes visible once the layer is whole and its digest is right.
+//! Layers are untrusted. Every entry goes through the [`Jail`](jail::Jail), which works relative to
+//! the layer's directory and never follows symlinks. Device nodes are skipped, because a container
+//! only gets the devices in its own `/dev`. The store unpacks into a temporary directory, which
+//! only becomes visible once the layer is complete and its digest is verified.
 
 mod entry;
 mod folders;
@@ -24,12 +25,12 @@ use crate::tape::Tape;
 use entry::{Room, Unpacker};
 use pax::Extensions;
 
-/// Why a layer was not unpacked.
+/// An error from unpacking a layer.
 #[derive(Debug)]
 pub(crate) enum Refusal {
-    /// The layer is at fault.
+    /// The layer is corrupt or malicious.
     Hostile(String),
-    /// The disk is.
+    /// A disk operation failed.
     Disk(String, io::Error),
 }
 
@@ -38,20 +39,21 @@ pub(crate) enum Refusal {
 pub(crate) struct Unpacked {
     /// The digest of its uncompressed tar.
     pub(crate) diff_id: Digest,
-    /// Bytes of its files, without holes.
+    /// The total size of its files in bytes, excluding holes.
     pub(crate) size: u64,
-    /// Bytes of them that were copied from the layers below.
+    /// The part of `size` that was copied from lower layers.
     pub(crate) copied: u64,
-    /// Something was taken from the layers below: it fits on top of these only.
+    /// Whether the layer depends on its lower layers and is only valid on top of them.
     pub(crate) uses_lower: bool,
-    /// How many entries of each kind were left out (devices).
+    /// The number of skipped entries (device nodes) of each kind.
     pub(crate) skipped: BTreeMap<&'static str, u64>,
 }
 
-/// Unpacks the layer in `blob`, on top of `lowers` (lowest first), into the empty folder `into`. It may copy `copies` bytes of them.
-/// `free` is the free disk space, of which a layer that is compressed suspiciously well may use half.
+/// Unpacks the layer in `blob` into the empty directory `into`, on top of `lowers` (lowest first).
+/// The layer may copy up to `copies` bytes from `lowers`. `free` is the free disk space; a layer
+/// with a suspicious compression ratio may use half of it.
 pub(crate) fn unpack(blob: &Path, into: &Path, lowers: &[PathBuf], copies: u64, free: u64) -> Result<Unpacked, Refusal> {
-    let disk = |error| Refusal::Disk(format!("open {}", blob.display()), error);
+    let disk = |error| Refusal::Disk(format!("failed to open {}", blob.display()), error);
     let file = File::open(blob).map_err(disk)?;
     let packed = file.metadata().map_err(disk)?.len();
     let stream = compression::open(file).map_err(broken)?;
@@ -82,7 +84,7 @@ fn unpack_stream<R: Read>(tape: Tape<R>, into: &Path, lowers: &[PathBuf], room: 
     Ok(Unpacked { diff_id, size: done.size, copied: done.copied, uses_lower: done.uses_lower, skipped: done.skipped })
 }
 
-/// The stream cannot be read: it is cut off, damaged or over a limit.
+/// Returns the error for a stream that is truncated, corrupt or exceeds a limit.
 fn broken(error: io::Error) -> Refusal {
     Refusal::Hostile(format!("it cannot be read: {error}"))
 }

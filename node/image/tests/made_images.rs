@@ -1,6 +1,7 @@
-//! The images that `deploy/images` makes: always the same bytes, and what they say is what a container gets.
+//! Tests that the images built by `deploy/images` are reproducible and have the expected content
+//! and configuration.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on says so by failing")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -8,14 +9,14 @@ use std::process::Command;
 
 use cluster_image::{Image, ImageStore};
 
-/// Runs a script of `deploy/images`; it writes to `out`.
+/// Runs a script in `deploy/images` that writes its image to `out`.
 fn make(script: &str, out: &Path) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/images").join(script);
     let done = Command::new(path).arg(out).output().unwrap();
     assert!(done.status.success(), "{script}: {}", String::from_utf8_lossy(&done.stderr));
 }
 
-/// Makes an image twice, compares the two, and imports it.
+/// Builds an image twice, checks that the results are identical, and imports it.
 async fn import(script: &str) -> (tempfile::TempDir, Image) {
     let dir = tempfile::tempdir().unwrap();
     let archives: [PathBuf; 2] = [dir.path().join("one.tar"), dir.path().join("two.tar")];

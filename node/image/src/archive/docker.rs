@@ -1,6 +1,8 @@
-//! Images in the form of `docker save`: `manifest.json` names configuration, tags and layers of each image.
+//! Reads the `docker save` format, in which `manifest.json` lists the configuration, tags and
+//! layers of each image.
 //!
-//! The form has no OCI manifest, so one is made; the layers are checked against the configuration when they are unpacked.
+//! The format has no OCI manifest, so one is generated. The layers are verified against the
+//! configuration when they are unpacked.
 
 use cluster_types::ImageRef;
 use serde::Deserialize;
@@ -22,7 +24,7 @@ struct Saved {
     layers: Vec<String>,
 }
 
-/// The images of the archive, their content taken into the store.
+/// Adds the archive's content to the store and returns its images.
 pub(super) fn candidates(inner: &Inner, members: &Members, pins: &mut Pins) -> Result<Vec<Candidate>, ImageError> {
     let bytes = members.bytes("manifest.json", MANIFEST_BYTES)?;
     let saved: Vec<Saved> = serde_json::from_slice(&bytes).map_err(|error| ImageError::Archive(format!("manifest.json: {error}")))?;
@@ -32,7 +34,8 @@ pub(super) fn candidates(inner: &Inner, members: &Members, pins: &mut Pins) -> R
     saved.iter().map(|saved| candidate(inner, members, pins, saved)).collect()
 }
 
-/// Names that `manifest.json` gives to the image with this configuration; empty where it gives none.
+/// Returns the tags that `manifest.json` lists for the image with this configuration digest, if
+/// any.
 pub(super) fn names(members: &Members, id: &Digest) -> Result<Vec<String>, ImageError> {
     if !members.has("manifest.json") {
         return Ok(Vec::new());
@@ -45,7 +48,7 @@ pub(super) fn names(members: &Members, id: &Digest) -> Result<Vec<String>, Image
 
 fn candidate(inner: &Inner, members: &Members, pins: &mut Pins, saved: &Saved) -> Result<Candidate, ImageError> {
     if saved.layers.is_empty() || saved.layers.len() > LAYERS {
-        return Err(ImageError::Archive(format!("an image has {} layers; 1 to {LAYERS} are accepted", saved.layers.len())));
+        return Err(ImageError::Archive(format!("an image has {} layers; it must have between 1 and {LAYERS}", saved.layers.len())));
     }
     let config = members.get(&saved.config)?.clone();
     members.bytes(&saved.config, CONFIG_BYTES)?;
@@ -53,7 +56,7 @@ fn candidate(inner: &Inner, members: &Members, pins: &mut Pins, saved: &Saved) -
     let mut layers = Vec::new();
     for name in &saved.layers {
         let layer = members.get(name)?;
-        let form = compression::suffix(&layer.path).map_err(|error| ImageError::io("read back a layer of the archive", error))?;
+        let form = compression::suffix(&layer.path).map_err(|error| ImageError::io("failed to read a layer of the archive", error))?;
         let media_type = format!("application/vnd.oci.image.layer.v1.tar{form}");
         layers.push(json!({"mediaType": media_type, "digest": layer.digest, "size": layer.size}));
         pins.add(&layer.digest);
@@ -66,7 +69,8 @@ fn candidate(inner: &Inner, members: &Members, pins: &mut Pins, saved: &Saved) -
     Ok(Candidate { manifest: manifest.to_string().into(), index: None, names: tags(saved)?, fetched: false })
 }
 
-/// Docker names a configuration by its digest: `HEX.json` or `blobs/sha256/HEX`. Where it does, the name is checked.
+/// Verifies the configuration against its file name, if the name is a digest (`HEX.json` or
+/// `blobs/sha256/HEX`, as Docker writes it).
 fn check_name(name: &str, found: &Digest) -> Result<(), ImageError> {
     let last = name.rsplit('/').next().unwrap_or(name);
     let hex = last.strip_suffix(".json").unwrap_or(last);

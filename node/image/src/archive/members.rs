@@ -1,4 +1,5 @@
-//! The members of an image archive, written to files with names of our own. No name from the archive ever becomes a path.
+//! Extracts the members of an image archive to temporary files with generated names. A name from
+//! the archive is never used as a path.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -16,7 +17,7 @@ use crate::limits::{ARCHIVE_BYTES, ARCHIVE_ENTRIES, ARCHIVE_LINKS};
 use crate::store::Disk;
 use crate::tape::Tape;
 
-/// What an archive holds, by name.
+/// The members of an archive, by name.
 pub(super) struct Members {
     named: BTreeMap<String, Member>,
     folder: TempDir,
@@ -24,11 +25,11 @@ pub(super) struct Members {
 
 enum Member {
     File(Staged),
-    /// The name that is meant, relative to the archive's top.
+    /// The link target, relative to the root of the archive.
     Link(String),
 }
 
-/// A member's content.
+/// The extracted content of a member.
 #[derive(Debug, Clone)]
 pub(super) struct Staged {
     pub(super) path: PathBuf,
@@ -54,7 +55,7 @@ impl Members {
             members.add(entry.map_err(broken)?, count)?;
         }
         if members.named.is_empty() {
-            return Err(ImageError::Archive("it is empty or no tar archive".to_owned()));
+            return Err(ImageError::Archive("it is empty or not a tar archive".to_owned()));
         }
         Ok(members)
     }
@@ -65,7 +66,7 @@ impl Members {
         if matches!(kind, EntryType::Directory | EntryType::XGlobalHeader) {
             return io::copy(&mut entry, &mut io::sink()).map(drop).map_err(broken);
         }
-        let (folder, own) = locate("", &name).ok_or_else(|| refuse(&name, "has a name that leads out of the archive"))?;
+        let (folder, own) = locate("", &name).ok_or_else(|| refuse(&name, "has a path outside the archive"))?;
         let member = match kind {
             EntryType::Regular | EntryType::Continuous => {
                 Member::File(stage(&mut entry, &self.folder.path().join(count.to_string()), &name)?)
@@ -73,16 +74,16 @@ impl Members {
             EntryType::Symlink | EntryType::Link => {
                 let target = String::from_utf8_lossy(&entry.link_name_bytes().unwrap_or_default()).into_owned();
                 let base = if kind == EntryType::Link { "" } else { &folder };
-                let (_, target) = locate(base, &target).ok_or_else(|| refuse(&name, "is a link out of the archive"))?;
+                let (_, target) = locate(base, &target).ok_or_else(|| refuse(&name, "links to a path outside the archive"))?;
                 Member::Link(target)
             }
-            _ => return Err(refuse(&name, "is neither a file nor a folder nor a link")),
+            _ => return Err(refuse(&name, "is not a file, directory or link")),
         };
         if let Member::File(new) = &member
             && let Some(Member::File(old)) = self.named.get(&own)
             && old.digest != new.digest
         {
-            return Err(refuse(&name, "is there twice, with different content"));
+            return Err(refuse(&name, "appears twice with different content"));
         }
         self.named.insert(own, member);
         Ok(())
@@ -92,29 +93,29 @@ impl Members {
         self.named.contains_key(name)
     }
 
-    /// The content of a member, links followed.
+    /// Returns the content of a member, following links.
     pub(super) fn get(&self, name: &str) -> Result<&Staged, ImageError> {
-        let (_, mut at) = locate("", name).ok_or_else(|| refuse(name, "is named but lies outside the archive"))?;
+        let (_, mut at) = locate("", name).ok_or_else(|| refuse(name, "is referenced but is outside the archive"))?;
         for _ in 0..ARCHIVE_LINKS {
             match self.named.get(&at) {
                 Some(Member::File(staged)) => return Ok(staged),
                 Some(Member::Link(target)) => at.clone_from(target),
-                None => return Err(refuse(name, "is named but missing")),
+                None => return Err(refuse(name, "is referenced but missing")),
             }
         }
-        Err(refuse(name, "is behind too many links"))
+        Err(refuse(name, "has too many levels of links"))
     }
 
-    /// A small member, whole.
+    /// Reads a member of at most `limit` bytes into memory.
     pub(super) fn bytes(&self, name: &str, limit: u64) -> Result<Vec<u8>, ImageError> {
         let staged = self.get(name)?;
         if staged.size > limit {
             return Err(refuse(name, &format!("is larger than {limit} bytes")));
         }
-        std::fs::read(&staged.path).map_err(|error| ImageError::io("read back a member of the archive", error))
+        std::fs::read(&staged.path).map_err(|error| ImageError::io("failed to read a member of the archive", error))
     }
 
-    /// The content that a digest names in an OCI layout, checked.
+    /// Returns a blob of an OCI layout after verifying its digest and size.
     pub(super) fn blob(&self, digest: &Digest, size: u64) -> Result<&Staged, ImageError> {
         let name = format!("blobs/sha256/{}", digest.hex());
         let staged = self.get(&name)?;
@@ -122,7 +123,7 @@ impl Members {
             return Err(ImageError::Digest { what: name, expected: digest.to_string(), found: staged.digest.to_string() });
         }
         if staged.size != size {
-            return Err(refuse(&name, &format!("has {} bytes, {size} were announced", staged.size)));
+            return Err(refuse(&name, &format!("has {} bytes, expected {size}", staged.size)));
         }
         Ok(staged)
     }
@@ -130,7 +131,7 @@ impl Members {
 
 /// Writes a member to a file and hashes it.
 fn stage(entry: &mut tar::Entry<'_, impl Read>, path: &Path, name: &str) -> Result<Staged, ImageError> {
-    let disk = |error| ImageError::io("write a member of the archive into the store", error);
+    let disk = |error| ImageError::io("failed to write a member of the archive to the image store", error);
     let expected = entry.size();
     let mut file = File::create_new(path).map_err(disk)?;
     let (mut hash, mut size, mut buffer) = (Sha256::new(), 0, vec![0; 128 << 10]);
@@ -147,12 +148,13 @@ fn stage(entry: &mut tar::Entry<'_, impl Read>, path: &Path, name: &str) -> Resu
         size += n as u64;
     }
     if size != expected {
-        return Err(refuse(name, &format!("is cut off: {size} of {expected} bytes")));
+        return Err(refuse(name, &format!("is truncated: got {size} of {expected} bytes")));
     }
     Ok(Staged { path: path.to_owned(), digest: Digest::from_hash(hash), size })
 }
 
-/// Folder and full name of a path relative to `base`, in the archive's own terms; none when it leads out.
+/// Resolves `path` against `base` within the archive. Returns its directory and full name, or
+/// `None` if it points outside the archive.
 fn locate(base: &str, path: &str) -> Option<(String, String)> {
     if path.starts_with('/') {
         return None;
@@ -171,7 +173,7 @@ fn locate(base: &str, path: &str) -> Option<(String, String)> {
 
 fn refuse(name: &str, reason: &str) -> ImageError {
     let name: String = name.chars().take(200).collect();
-    ImageError::Archive(format!("its member `{}` {reason}", name.escape_debug()))
+    ImageError::Archive(format!("member `{}` {reason}", name.escape_debug()))
 }
 
 fn broken(error: io::Error) -> ImageError {

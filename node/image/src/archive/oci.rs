@@ -1,4 +1,5 @@
-//! Images in the form of an OCI layout: `index.json` points to manifests, everything else is a blob by digest.
+//! Reads the OCI image layout, in which `index.json` points to manifests and all other content is
+//! stored as blobs by digest.
 
 use cluster_types::ImageRef;
 use serde::Deserialize;
@@ -11,7 +12,7 @@ use crate::limits::MANIFEST_BYTES;
 use crate::manifest::{self, Descriptor, Document, Search};
 use crate::store::{Candidate, Inner, Pins};
 
-/// Annotations that carry an image's name, the fuller one first.
+/// The annotations that can contain an image's name, in order of preference.
 const NAMES: [&str; 2] = ["io.containerd.image.name", "org.opencontainers.image.ref.name"];
 
 #[derive(Deserialize)]
@@ -20,19 +21,19 @@ struct Layout {
     image_layout_version: String,
 }
 
-/// The images of the archive that run on this host, their content taken into the store.
+/// Returns the archive's images for this host's platform and adds their content to the store.
 pub(super) fn candidates(inner: &Inner, members: &Members, pins: &mut Pins) -> Result<Vec<Candidate>, ImageError> {
     let layout: Layout = serde_json::from_slice(&members.bytes("oci-layout", MANIFEST_BYTES)?)
         .map_err(|error| ImageError::Archive(format!("oci-layout: {error}")))?;
     if layout.image_layout_version != "1.0.0" {
-        return Err(ImageError::Archive("its OCI layout has an unknown version; 1.0.0 is supported".to_owned()));
+        return Err(ImageError::Archive("unsupported OCI layout version; only 1.0.0 is supported".to_owned()));
     }
     let Document::Index(listed) = manifest::parse(&members.bytes("index.json", MANIFEST_BYTES)?)? else {
-        return Err(ImageError::Archive("index.json is no index".to_owned()));
+        return Err(ImageError::Archive("index.json is not an image index".to_owned()));
     };
     let fitting: Vec<_> = listed.iter().filter(|entry| entry.platform.as_ref().is_none_or(manifest::Platform::runs_here)).collect();
     if fitting.is_empty() {
-        // Says what is offered instead.
+        // This fails with an error that lists the available platforms.
         manifest::choose(&listed)?;
     }
     fitting.into_iter().map(|entry| candidate(inner, members, pins, entry)).collect()
@@ -59,12 +60,13 @@ fn document(members: &Members, entry: &Descriptor) -> Result<(Vec<u8>, Document)
     if staged.size > MANIFEST_BYTES {
         return Err(ImageError::Manifest { what: "manifest", reason: format!("it is larger than {MANIFEST_BYTES} bytes") });
     }
-    let bytes = std::fs::read(&staged.path).map_err(|error| ImageError::io("read back a member of the archive", error))?;
+    let bytes = std::fs::read(&staged.path).map_err(|error| ImageError::io("failed to read a member of the archive", error))?;
     let document = manifest::parse(&bytes)?;
     Ok((bytes, document))
 }
 
-/// A full name from the annotations, or else what a `manifest.json` beside it says. A bare tag names nothing.
+/// Returns the full name from the annotations, or else the names from `manifest.json`. A tag
+/// without a repository is ignored.
 fn names(members: &Members, entry: &Descriptor, id: &Digest) -> Result<Vec<String>, ImageError> {
     let full = NAMES.iter().filter_map(|key| entry.annotations.get(*key)).find(|name| name.contains([':', '/']));
     match full {

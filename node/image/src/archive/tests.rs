@@ -1,4 +1,4 @@
-//! Tests of whole archives, honest ones and others.
+//! Tests that import valid and malicious archives.
 
 use std::io::Cursor;
 use std::path::Path;
@@ -60,7 +60,7 @@ async fn links_between_members_are_followed_inside_the_archive() {
     assert_eq!(motd(&import(dir.path(), archive.done(), None).await.unwrap()[0]), "linked");
 }
 
-/// Each refused archive leaves the store as it was, and says why.
+/// Each rejected archive leaves the store unchanged, and the error gives the reason.
 #[tokio::test]
 async fn evil_archives_are_refused_with_their_reason() {
     let good = docker_archive("web", &[layer("x")]);
@@ -75,25 +75,25 @@ async fn evil_archives_are_refused_with_their_reason() {
     let digest_path = json!({"schemaVersion": 2, "manifests": [{"digest": "sha256:../../../../etc/passwd", "size": 1}]}).to_string();
     let layout = || Tar::new().file("oci-layout", r#"{"imageLayoutVersion":"1.0.0"}"#);
     let cases: Vec<(&str, Vec<u8>, &str)> = vec![
-        ("empty", Vec::new(), "empty or no tar"),
+        ("empty", Vec::new(), "empty or not a tar"),
         ("noise", vec![7; 4096], "cannot be read"),
-        ("cut off", good[..good.len() / 2].to_vec(), "cut off"),
+        ("truncated", good[..good.len() / 2].to_vec(), "truncated"),
         (
             "cut gzip",
             {
                 let g = fixture::gzip(&good);
                 g[..g.len() / 2].to_vec()
             },
-            "refused",
+            "invalid image archive",
         ),
         ("no manifest", Tar::new().file("x", "y").done(), "neither `oci-layout` nor `manifest.json`"),
-        ("climbs out", Tar::new().file("../../evil", "x").done(), "leads out"),
-        ("absolute", Tar::new().file("/tmp/evil", "x").done(), "leads out"),
-        ("link out", Tar::new().symlink("a", "../../etc/passwd").done(), "link out"),
-        ("device", Tar::new().raw(&fixture::header(b"dev", b'3', b"", 0), b"").done(), "neither a file"),
+        ("climbs out", Tar::new().file("../../evil", "x").done(), "has a path outside"),
+        ("absolute", Tar::new().file("/tmp/evil", "x").done(), "has a path outside"),
+        ("link out", Tar::new().symlink("a", "../../etc/passwd").done(), "links to a path outside"),
+        ("device", Tar::new().raw(&fixture::header(b"dev", b'3', b"", 0), b"").done(), "is not a file"),
         ("two contents", Tar::new().file("a", "1").file("a", "2").done(), "twice"),
-        ("link loop", Tar::new().symlink("manifest.json", "manifest.json").done(), "too many links"),
-        ("bent layer", bent_layer, "does not match its digest"),
+        ("link loop", Tar::new().symlink("manifest.json", "manifest.json").done(), "too many levels of links"),
+        ("corrupt layer", bent_layer, "does not match its digest"),
         ("wrong diff id", wrong_diff.done(), "does not match its digest"),
         ("wrong config name", wrong_config.done(), "does not match its digest"),
         ("digest as path", layout().file("index.json", digest_path).done(), "not a sha256 digest"),
@@ -113,7 +113,7 @@ async fn evil_archives_are_refused_with_their_reason() {
     }
 }
 
-/// The archive with one bit of its layer (the only gzip in it) turned over.
+/// Flips one bit in the archive's layer, which is its only gzip stream.
 fn bend(mut archive: Vec<u8>) -> Vec<u8> {
     let start = archive.windows(3).position(|bytes| bytes == [0x1f, 0x8b, 8]).unwrap();
     archive[start + 20] ^= 1;

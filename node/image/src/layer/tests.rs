@@ -1,4 +1,4 @@
-//! What is measured is what is packed, and nothing of a file is left out.
+//! Tests that a layer's tar matches its computed digest and preserves file metadata.
 
 use rustix::fs::{XattrFlags, lsetxattr};
 

@@ -1,4 +1,4 @@
-//! Tests of the strict reading of manifests.
+//! Tests for manifest validation.
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ fn image() -> Value {
 }
 
 fn reason(document: &Value) -> String {
-    parse(document.to_string().as_bytes()).expect_err("was accepted").to_string()
+    parse(document.to_string().as_bytes()).expect_err("the document should be rejected").to_string()
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn ambiguous_and_misdeclared_documents_are_refused() {
     assert!(reason(&both).contains("ambiguous"));
     let mut wrong = image();
     wrong["mediaType"] = json!(INDEX_TYPES[0]);
-    assert!(reason(&wrong).contains("does not fit"));
+    assert!(reason(&wrong).contains("does not match"));
     let mut artifact = image();
     artifact["config"]["mediaType"] = json!("application/vnd.example+json");
     assert!(reason(&artifact).contains("artifact"));

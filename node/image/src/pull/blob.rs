@@ -1,4 +1,5 @@
-//! Reads a blob from a registry, and resumes with a `Range` request when the connection breaks or stalls. The caller verifies the content.
+//! Reads a blob from a registry, and resumes with a `Range` request when the connection breaks or
+//! stalls. The caller verifies the content.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use super::retry::Failure;
 use crate::digest::Digest;
 use crate::error::ImageError;
 
-/// The bytes that must arrive within the store's timeout. A registry that sends less could block a pull for ever.
+/// The number of bytes that must arrive within the stall timeout. Otherwise a slow registry could
+/// block a pull forever.
 const LEAST: u64 = 64 << 10;
 /// After this many new bytes, earlier interruptions no longer count against the limit on attempts.
 const PROGRESS: u64 = 1 << 20;
@@ -24,13 +26,13 @@ pub(super) struct BlobReader {
     registry: Arc<Registry>,
     path: String,
     response: Response,
-    /// The bytes returned so far.
+    /// The number of bytes returned so far.
     offset: u64,
-    /// The bytes to drop from the response, because the registry ignored the `Range` header.
+    /// The number of bytes to skip in the response because the registry ignored the `Range` header.
     skip: u64,
-    /// The failed attempts, and the offset at the last of them.
+    /// The number of failed attempts, and the offset of the last failure.
     failures: (u32, u64),
-    /// The time spent waiting and the bytes received since the last [`LEAST`] bytes.
+    /// The time spent waiting and the bytes received since the last [`MIN_PROGRESS_BYTES`] arrived.
     window: (Duration, u64),
 }
 
@@ -41,7 +43,7 @@ impl BlobReader {
         Ok(Self { registry, path, response, offset: 0, skip: 0, failures: (0, 0), window: (Duration::ZERO, 0) })
     }
 
-    /// The next chunk; `None` at the end.
+    /// Returns the next chunk, or `None` at the end of the blob.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, ImageError> {
         loop {
             match self.receive().await {

@@ -1,26 +1,26 @@
-//! Reads what a registry answers to a request without the right credentials (`WWW-Authenticate`, RFC 9110 section 11.6.1).
+//! Parses a registry's authentication challenge (`WWW-Authenticate`, RFC 9110 section 11.6.1).
 
-/// How a registry wants to be asked.
+/// The authentication scheme that a registry requires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Challenge {
-    /// Name and password with each request.
+    /// A user name and password with each request.
     Basic,
-    /// A token, to be fetched from `realm`.
+    /// A token that is fetched from `realm`.
     Bearer(Bearer),
 }
 
-/// Where and how a token is fetched.
+/// The parameters for fetching a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Bearer {
-    /// The URL of the token server. Whether it may be trusted is not decided here.
+    /// The URL of the token server. The caller decides whether to trust it.
     pub(super) realm: String,
-    /// The name by which the token server knows the registry.
+    /// The name that identifies the registry to the token server.
     pub(super) service: Option<String>,
     /// The access that the request needs.
     pub(super) scope: Option<String>,
 }
 
-/// Reads one header; none when it asks for something else.
+/// Parses one header. Returns `None` for an unsupported scheme.
 pub(super) fn parse(header: &str) -> Option<Challenge> {
     let (scheme, rest) = header.trim().split_once(' ').unwrap_or((header.trim(), ""));
     if scheme.eq_ignore_ascii_case("basic") {
@@ -43,7 +43,8 @@ pub(super) fn parse(header: &str) -> Option<Challenge> {
     Some(Challenge::Bearer(Bearer { realm: realm?, service, scope }))
 }
 
-/// Takes `key=value` or `key="value"` from the front.
+/// Parses a leading `key=value` or `key="value"`. Returns the key, the value and the remaining
+/// text.
 fn parameter(text: &str) -> Option<(&str, String, &str)> {
     let (key, rest) = text.trim_start_matches([' ', ',']).split_once('=')?;
     let Some(quoted) = rest.strip_prefix('"') else {

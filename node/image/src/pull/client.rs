@@ -1,4 +1,4 @@
-//! The HTTP clients of a store, and the choice between HTTPS and plain HTTP for a registry.
+//! Creates and caches the HTTP clients for registries, and chooses between HTTPS and plain HTTP.
 
 use std::collections::HashMap;
 use std::error::Error as _;
@@ -19,14 +19,15 @@ use crate::store::{Inner, blocking};
 const CONNECT: Duration = Duration::from_secs(10);
 /// The timeout for finding out whether an insecure registry uses TLS.
 const PROBE: Duration = Duration::from_secs(3);
-/// The lifetime of a client. Its successor reads the host's root certificates again.
+/// How long a client is cached. Its replacement reloads the host's root certificates.
 const LIFETIME: Duration = Duration::from_secs(60);
-/// The error of rustls for a server that responds in plain HTTP.
+/// The rustls error for a server that responds in plain HTTP.
 pub(super) const NOT_TLS: &str = "InvalidContentType";
-/// Its error for a server that closes the connection instead.
+/// The error for a server that closes the connection during the TLS handshake.
 const CLOSED: &str = "tls handshake eof";
 
-/// An HTTP client that follows no redirects, and uses the environment's proxy except for loopback addresses.
+/// An HTTP client that follows no redirects, and uses the environment's proxy except for loopback
+/// addresses.
 #[derive(Clone)]
 pub(super) struct Client {
     proxied: reqwest::Client,
@@ -50,14 +51,16 @@ impl Client {
         if is_loopback(&url) { &self.direct } else { &self.proxied }.request(method, url)
     }
 
-    /// Whether a registry that is listed as insecure must be used without TLS. `url` is its HTTPS `/v2/`.
+    /// Returns whether a registry that is listed as insecure must be used without TLS. `url` is its
+    /// HTTPS `/v2/` endpoint.
     pub(super) async fn needs_plain_http(&self, url: Url) -> bool {
         let response = self.request(Method::GET, url).timeout(PROBE).send().await;
-        // With 404, port 443 serves something else than the registry.
+        // A 404 means that port 443 serves something other than the registry.
         !response.is_ok_and(|response| response.status() != StatusCode::NOT_FOUND)
     }
 
-    /// Whether `url` is on loopback and its server has no TLS. As in Docker, such a registry need not be listed as insecure.
+    /// Returns whether `url` is a loopback server without TLS. As in Docker, such a registry does
+    /// not need to be listed as insecure.
     pub(super) async fn is_plain_loopback(&self, url: Url) -> bool {
         is_loopback(&url) && {
             let response = self.request(Method::HEAD, url).timeout(CONNECT).send().await;
@@ -72,7 +75,7 @@ struct Cached {
     created: Instant,
 }
 
-/// The clients in use, one for each registry, so that connections are reused.
+/// A cache of one client per registry, so that connections are reused.
 #[derive(Default)]
 pub(crate) struct Clients(Mutex<HashMap<(String, Trust), Cached>>);
 
@@ -84,7 +87,8 @@ impl Clients {
     }
 }
 
-/// The client for a registry. A change in the registry's certificate directory applies at once.
+/// Returns the client for a registry. Changes in the registry's certificate directory take effect
+/// immediately.
 pub(super) async fn for_registry(inner: &Inner, registry: &str, trust: Trust) -> Result<Client, ImageError> {
     let (dirs, name) = (inner.config.certificate_dirs.clone(), registry.to_owned());
     let files = match trust {
@@ -101,8 +105,9 @@ pub(super) async fn for_registry(inner: &Inner, registry: &str, trust: Trust) ->
     Ok(client)
 }
 
-/// Whether `list` names the URL's `host[:port]`, or a subnet that contains its IP address. A name is never resolved for this, because a
-/// DNS response could then switch verification off (CVE-2026-92543).
+/// Returns whether `list` contains the URL's `host[:port]`, or a subnet that contains its IP
+/// address. Host names are never resolved, because a DNS response could then disable certificate
+/// verification (CVE-2026-92543).
 pub(super) fn is_insecure(list: &[String], url: &Url) -> bool {
     let with_port = format!("{}:{}", url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or_default());
     list.iter().any(|entry| match entry.parse::<IpNet>() {
@@ -119,13 +124,13 @@ fn address(url: &Url) -> Option<IpAddr> {
     url.host_str()?.trim_matches(['[', ']']).parse().ok()
 }
 
-/// The host of a URL, with the port unless that is the default.
+/// Returns the host of a URL, with the port unless it is the default.
 pub(super) fn authority(url: &Url) -> String {
     let host = url.host_str().unwrap_or_default();
     url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))
 }
 
-/// An error with all its causes.
+/// Formats an error with all its causes.
 pub(super) fn causes(error: reqwest::Error) -> String {
     let error = error.without_url();
     std::iter::successors(error.source(), |cause| (*cause).source()).fold(error.to_string(), |reason, cause| format!("{reason}: {cause}"))

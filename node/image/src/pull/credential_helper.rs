@@ -1,4 +1,5 @@
-//! Runs a Docker credential helper: `docker-credential-NAME get` reads a registry's address and prints its credentials as JSON.
+//! Runs a Docker credential helper: `docker-credential-NAME get` reads a registry's address and
+//! prints its credentials as JSON.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -10,9 +11,10 @@ use tokio::process::Command;
 
 use super::Credentials;
 
-/// The timeout for a helper. It is shorter than that of a lookup, so that a hanging helper is not taken for an unreachable registry.
+/// The timeout for a helper. It is shorter than the lookup timeout, so that a hanging helper is not
+/// reported as an unreachable registry.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The most bytes that are read from each of its outputs.
+/// The maximum number of bytes read from each of stdout and stderr.
 const OUTPUT_BYTES: u64 = 64 << 10;
 /// The address under which Docker stores the login for Docker Hub.
 const DOCKER_HUB: &str = "https://index.docker.io/v1/";
@@ -27,7 +29,7 @@ struct Output {
 /// Gets the current credentials for `registry` from `docker-credential-NAME` in the `PATH`.
 ///
 /// # Errors
-/// When the helper is missing, fails, takes too long or prints something else.
+/// Fails if the helper is missing, exits with an error, times out or prints invalid output.
 pub async fn helper_credentials(name: &str, registry: &str) -> Result<Credentials, String> {
     let program = format!("docker-credential-{name}");
     let outcome = tokio::time::timeout(TIMEOUT, run(&program, if registry == DEFAULT_REGISTRY { DOCKER_HUB } else { registry })).await;
@@ -40,13 +42,14 @@ async fn run(program: &str, address: &str) -> Result<Credentials, String> {
     command.arg("get").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().map_err(|error| format!("{error}; install it in the daemon's PATH on every manager"))?;
     if let Some(mut input) = child.stdin.take() {
-        // A helper that exits without reading explains that in its output.
+        // If the helper exits without reading its input, its output contains the reason.
         let _ = input.write_all(address.as_bytes()).await;
     }
     let (output, errors) = tokio::join!(read(child.stdout.take()), read(child.stderr.take()));
     let status = child.wait().await.map_err(|error| error.to_string())?;
     if !status.success() {
-        // Helpers print their errors to either output. JSON there could contain the secret.
+        // Helpers print errors to stdout or stderr. JSON on stdout is omitted because it could
+        // contain the secret.
         let output = if output.contains('{') { "" } else { output.trim() };
         let text: String = format!("{output} {}", errors.trim()).trim().chars().take(300).collect();
         return Err(format!("{status}: {}", text.escape_debug()));

@@ -1,4 +1,4 @@
-//! Downloads one piece of content into the store. It gets its place only when its length and its digest are right.
+//! Downloads one blob. It is moved into the store only after its size and digest are verified.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use crate::error::ImageError;
 use crate::manifest::Descriptor;
 use crate::store::{Inner, blocking};
 
-/// Chunks that may wait for the disk.
+/// The maximum number of chunks that wait to be written to disk.
 const QUEUE: usize = 16;
-/// Bytes between two reports.
+/// The number of bytes between progress reports.
 const REPORT: u64 = 1 << 20;
 
-/// Downloads what a descriptor points to, unless it is here. The caller has pinned it.
+/// Downloads a blob unless it is already in the store. The caller must have pinned it.
 pub(super) async fn blob(inner: &Arc<Inner>, registry: &Arc<Registry>, content: Descriptor, report: &Report) -> Result<(), ImageError> {
     let digest = content.digest.to_string();
     if inner.disk.blob(&content.digest).exists() {
@@ -31,7 +31,8 @@ pub(super) async fn blob(inner: &Arc<Inner>, registry: &Arc<Registry>, content: 
     }
     let mut reader = BlobReader::open(Arc::clone(registry), &content.digest).await?;
     let (chunks, queue) = mpsc::channel(QUEUE);
-    // The writer knows the file only: when this download is given up, nothing that it still does touches the store.
+    // The writer only has access to the temporary file, so it cannot affect the store after this
+    // download is canceled.
     let (file, expected) = (inner.disk.temp_file()?, content.clone());
     let writer = tokio::spawn(blocking(move || write(file, &expected, queue)));
     let (mut received, mut reported) = (0, 0);
@@ -39,9 +40,9 @@ pub(super) async fn blob(inner: &Arc<Inner>, registry: &Arc<Registry>, content: 
     while let Some(chunk) = reader.next().await? {
         received += chunk.len() as u64;
         if received > content.size {
-            return Err(registry.failed(format!("it sends more than the {} bytes announced of {digest}", content.size)));
+            return Err(registry.failed(format!("it sent more than the declared {} bytes for {digest}", content.size)));
         }
-        // A writer that gave up says why below.
+        // If the writer has failed, its error is returned below.
         if chunks.send(chunk).await.is_err() {
             break;
         }
@@ -51,13 +52,13 @@ pub(super) async fn blob(inner: &Arc<Inner>, registry: &Arc<Registry>, content: 
         }
     }
     drop(chunks);
-    let file = writer.await.unwrap_or_else(|error| Err(ImageError::io("write a download", std::io::Error::other(error))))?;
+    let file = writer.await.unwrap_or_else(|error| Err(ImageError::io("failed to write a downloaded blob", std::io::Error::other(error))))?;
     inner.disk.adopt(file.path(), &content.digest)
 }
 
-/// Writes what comes until the queue ends, and checks it.
+/// Writes chunks until the queue is closed, then verifies the size and digest.
 fn write(mut file: NamedTempFile, content: &Descriptor, mut queue: mpsc::Receiver<Bytes>) -> Result<NamedTempFile, ImageError> {
-    let failed = |error| ImageError::io(format!("write {} into the image store", content.digest), error);
+    let failed = |error| ImageError::io(format!("failed to write {} to the image store", content.digest), error);
     let (mut hash, mut size) = (Sha256::new(), 0);
     while let Some(chunk) = queue.blocking_recv() {
         hash.update(&chunk);
@@ -66,7 +67,7 @@ fn write(mut file: NamedTempFile, content: &Descriptor, mut queue: mpsc::Receive
     }
     let found = Digest::from_hash(hash);
     if size < content.size || found != content.digest {
-        let what = format!("a download of {size} of {} bytes", content.size);
+        let what = format!("the downloaded blob ({size} of {} bytes)", content.size);
         return Err(ImageError::Digest { what, expected: content.digest.to_string(), found: found.to_string() });
     }
     Ok(file)

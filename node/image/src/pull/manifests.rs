@@ -1,6 +1,8 @@
-//! Fetches manifests with as few GET requests as possible, because Docker Hub counts each of them as a pull and counts no HEAD.
+//! Fetches manifests with as few GET requests as possible, because Docker Hub counts each GET, but
+//! not HEAD, against its pull rate limit.
 //!
-//! A tag is resolved by HEAD. Manifests are fetched by digest, and the most recent ones stay in memory.
+//! Tags are resolved with HEAD. Manifests are fetched by digest, and the most recent ones are
+//! cached in memory.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -16,13 +18,14 @@ use crate::limits::{CONFIG_BYTES, MANIFEST_BYTES};
 use crate::manifest::{self, INDEX_TYPES, MANIFEST_TYPES};
 use crate::store::Inner;
 
-/// The timeout for the GET that only fetches the explanation of a failed HEAD.
+/// The timeout of the GET request that fetches the error details after a failed HEAD.
 const EXPLANATION: Duration = Duration::from_secs(1);
-/// The most manifests in the cache. Their total size is limited to [`MANIFEST_BYTES`].
+/// The maximum number of cached manifests. Their total size is limited to [`MAX_MANIFEST_BYTES`].
 const CACHED: usize = 256;
 const WHAT: &str = "its manifest";
 
-/// Manifests and configurations of external registries by `registry/repository@digest`, the oldest first.
+/// A cache of manifests and configurations from external registries, keyed by
+/// `registry/repository@digest`, oldest first.
 #[derive(Default)]
 pub(crate) struct ManifestCache(Mutex<VecDeque<(String, Vec<u8>)>>);
 
@@ -41,7 +44,7 @@ impl ManifestCache {
     }
 }
 
-/// The manifest or index that the registry's image refers to.
+/// Fetches the manifest or index that the image reference points to.
 pub(super) async fn named(inner: &Inner, registry: &Registry) -> Result<Vec<u8>, ImageError> {
     match &registry.image().digest {
         Some(digest) => by_digest(inner, registry, digest).await,
@@ -50,12 +53,12 @@ pub(super) async fn named(inner: &Inner, registry: &Registry) -> Result<Vec<u8>,
     }
 }
 
-/// The manifest or index with this digest, verified.
+/// Fetches and verifies the manifest or index with this digest.
 pub(super) async fn by_digest(inner: &Inner, registry: &Registry, digest: &str) -> Result<Vec<u8>, ImageError> {
     cached(inner, registry, digest, &request(registry, Method::GET, digest), ("the image's manifest", MANIFEST_BYTES)).await
 }
 
-/// The configuration with this digest, verified.
+/// Fetches and verifies the configuration with this digest.
 pub(super) async fn configuration(inner: &Inner, registry: &Registry, digest: &str) -> Result<Vec<u8>, ImageError> {
     let request = registry.request(Method::GET, &format!("blobs/{digest}"));
     cached(inner, registry, digest, &request, ("the image's configuration", CONFIG_BYTES)).await
@@ -80,7 +83,7 @@ async fn cached(
     Ok(bytes)
 }
 
-/// The digest that the image's tag refers to now.
+/// Returns the digest that the image's tag currently points to.
 pub(super) async fn resolve(inner: &Inner, registry: &Registry) -> Result<Digest, ImageError> {
     let get = request(registry, Method::GET, tag(registry));
     let bytes = match registry.call(&request(registry, Method::HEAD, tag(registry))).await {
@@ -91,7 +94,8 @@ pub(super) async fn resolve(inner: &Inner, registry: &Registry) -> Result<Digest
                 None => registry.read(&get, WHAT, MANIFEST_BYTES).await?,
             }
         }
-        // The response to a HEAD has no body with the cause, and some registries do not support HEAD at all.
+        // Fall back to GET, because a HEAD response has no body with error details and some
+        // registries do not support HEAD.
         Err(error @ (ImageError::Registry { .. } | ImageError::NotAuthorised { .. })) => {
             match tokio::time::timeout(EXPLANATION, registry.read_once(&get, WHAT, MANIFEST_BYTES)).await {
                 Ok(Ok(bytes)) => bytes,

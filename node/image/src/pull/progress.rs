@@ -1,24 +1,24 @@
-//! What a pull tells while it runs.
+//! Progress events of an image pull.
 
-/// A step of a pull. Callers that join a pull under way hear nothing until its end.
+/// A progress event. Callers that join a pull in progress receive no events.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PullProgress {
-    /// The registry is asked what the image is.
+    /// The manifest is being fetched.
     Manifest,
-    /// Content was here already, from another image or an earlier attempt.
+    /// A blob is already present, from another image or an earlier attempt.
     Present {
-        /// Its digest.
+        /// The blob's digest.
         digest: String,
     },
-    /// Content is coming in.
+    /// A blob is being downloaded.
     Downloading {
-        /// Its digest.
+        /// The blob's digest.
         digest: String,
-        /// Bytes so far.
+        /// The number of bytes received so far.
         received: u64,
-        /// Bytes in all.
+        /// The size of the blob in bytes.
         total: u64,
     },
-    /// Everything is here and is unpacked now.
+    /// All blobs are downloaded, and the layers are being unpacked.
     Unpacking,
 }

@@ -1,7 +1,7 @@
-//! Sends an image to an external registry: the blobs that it lacks, then the manifest.
+//! Pushes an image to an external registry: first the missing blobs, then the manifest.
 //!
-//! Uncompressed layers are sent as gzip, as Docker does, so the image may have another digest there. Its id stays the same. An upload may
-//! take any time as long as it makes progress.
+//! Uncompressed layers are gzipped, as in Docker, so the image may have a different digest in the
+//! registry. Its ID does not change. An upload has no time limit as long as it makes progress.
 
 use std::collections::HashMap;
 use std::io::{self, Write as _};
@@ -35,64 +35,66 @@ use crate::store::{Inner, blocking};
 
 /// The size of the chunks that are read from a file.
 const CHUNK: usize = 64 << 10;
-/// The bytes between two progress reports.
+/// The number of bytes between progress reports.
 const REPORT: u64 = 1 << 20;
-/// After the last byte of a blob, a registry gets this many timeouts to verify and store it.
+/// After the last byte of a blob, the registry has this multiple of the stall timeout to verify and
+/// store it.
 const COMMIT: u32 = 5;
-/// The most layers whose compressed digests are remembered.
+/// The maximum number of layers whose compressed digests are cached.
 const REMEMBERED: usize = 1024;
 
 /// The content of a blob.
 pub type BlobStream = BoxStream<'static, io::Result<Bytes>>;
 
-/// The image to send.
+/// The image to push.
 pub struct Outgoing {
-    /// The manifest, byte for byte.
+    /// The raw manifest.
     pub manifest: Vec<u8>,
-    /// Its media type.
+    /// The manifest's media type.
     pub media_type: String,
     /// Opens a blob by its digest. It may be called several times for one blob.
     pub open: Box<dyn Fn(String) -> BoxFuture<'static, io::Result<BlobStream>> + Send + Sync>,
-    /// Receives the progress. It must not block.
+    /// Receives progress events. It must not block.
     pub report: Arc<dyn Fn(PushProgress) + Send + Sync>,
 }
 
-/// The state of one blob.
+/// The push progress of one blob.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PushProgress {
     /// The blob's digest on this host.
     pub digest: String,
-    /// What is being done with it.
+    /// The current stage.
     pub stage: PushStage,
-    /// The bytes so far.
+    /// The number of bytes processed so far.
     pub done: u64,
-    /// The bytes in total.
+    /// The total number of bytes.
     pub total: u64,
 }
 
-/// What is being done with a blob.
+/// The stage of a blob's push.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PushStage {
-    /// It is being compressed.
+    /// The blob is being compressed.
     Compressing,
-    /// It is being sent.
+    /// The blob is being uploaded.
     Uploading,
-    /// It was sent.
+    /// The upload is complete.
     Uploaded,
-    /// The registry already has it.
+    /// The registry already has the blob.
     Present,
 }
 
 /// A blob or manifest as the registry stores it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pushed {
-    /// Its digest.
+    /// The digest in the registry.
     pub digest: String,
-    /// Its size in bytes.
+    /// The size in bytes.
     pub size: u64,
 }
 
-/// The compressed forms of layers that were pushed, so that the next push need not compress a layer that the registry has.
+/// The compressed digests and sizes of pushed layers, so that a later push does not need to
+/// compress a layer that the registry already has.
 #[derive(Default)]
 pub(crate) struct CompressedLayers(Mutex<HashMap<String, Pushed>>);
 
@@ -106,7 +108,7 @@ impl CompressedLayers {
     }
 }
 
-/// Sends the image. Returns its manifest's digest in the registry.
+/// Pushes the image and returns the digest and size of its manifest in the registry.
 pub(crate) async fn push(
     inner: &Inner,
     image: &ImageRef,
@@ -153,7 +155,7 @@ impl Push<'_> {
         }
         let content = self.counted(layer, PushStage::Compressing, layer.size, self.open(layer, None).await?, |_| {});
         let file = self.inner.disk.temp_file()?;
-        let (stored, file) = blocking(move || gzip(content, file).map_err(|error| ImageError::io("compress a layer", error))).await?;
+        let (stored, file) = blocking(move || gzip(content, file).map_err(|error| ImageError::io("failed to compress a layer", error))).await?;
         self.inner.compressed.lock().insert(layer.digest.to_string(), stored.clone());
         if !self.is_present(layer, &stored).await? {
             self.upload(layer, &stored, Some(&file)).await?;
@@ -168,19 +170,20 @@ impl Push<'_> {
                 Ok(true)
             }
             Err(error) if error.is_unreachable() => Err(error),
-            // The response to a HEAD has no body. If this was a refusal, the upload shows its cause.
+            // A HEAD response has no body. If access was denied, the upload fails and reports the
+            // reason.
             Err(_) => Ok(false),
         }
     }
 
-    /// Uploads `file`, or else the blob itself. A failed upload starts again.
+    /// Uploads `file` if given, or else the blob itself. A failed upload is retried from the start.
     async fn upload(&self, blob: &Descriptor, stored: &Pushed, file: Option<&NamedTempFile>) -> Result<(), ImageError> {
         let mut attempts = 0;
         while let Err(failure) = self.upload_once(blob, stored, file).await {
             attempts += 1;
             let pause = failure.pause(attempts, self.inner.config.retry_pause).filter(|pause| *pause < Purpose::Transfer.retry_window());
             let Some(pause) = pause else { return Err(failure.error) };
-            tracing::info!(error = %failure.error, blob = stored.digest, "an upload failed; starting it again");
+            tracing::info!(error = %failure.error, blob = stored.digest, "an upload failed; retrying");
             sleep(pause).await;
         }
         self.report(blob, PushStage::Uploaded, stored.size);
@@ -213,10 +216,11 @@ impl Push<'_> {
             Some(file) => file.reopen().map(|file| ReaderStream::with_capacity(tokio::fs::File::from_std(file), CHUNK).boxed()),
             None => (self.outgoing.open)(blob.digest.to_string()).await,
         };
-        content.map_err(|error| ImageError::io(format!("read {}", blob.digest), error))
+        content.map_err(|error| ImageError::io(format!("failed to read {}", blob.digest), error))
     }
 
-    /// Reports the progress of a stream. `each` gets the bytes so far after every chunk.
+    /// Wraps a stream to report its progress. `each` is called with the running byte count after
+    /// every chunk.
     fn counted(
         &self,
         blob: &Descriptor,
@@ -242,7 +246,8 @@ impl Push<'_> {
     }
 }
 
-/// Compresses into `file`. The same content always gives the same digest. Blocks.
+/// Compresses `content` into `file`. The same content always yields the same digest. This function
+/// blocks.
 fn gzip(content: BlobStream, file: NamedTempFile) -> io::Result<(Pushed, NamedTempFile)> {
     let mut encoder = GzEncoder::new(io::BufWriter::new(file.as_file()), Compression::default());
     for chunk in futures::executor::block_on_stream(content) {
@@ -254,7 +259,7 @@ fn gzip(content: BlobStream, file: NamedTempFile) -> io::Result<(Pushed, NamedTe
     Ok((Pushed { digest: Digest::from_hash(hash).to_string(), size }, file))
 }
 
-/// The manifest with the given layers replaced; byte for byte the same when there are none.
+/// Returns the manifest with the given layers replaced, or the original bytes if there are none.
 fn with_compressed_layers(outgoing: &Outgoing, layers: &[(usize, Pushed)]) -> Result<Vec<u8>, ImageError> {
     if layers.is_empty() {
         return Ok(outgoing.manifest.clone());

@@ -1,6 +1,8 @@
-//! Sends the requests of the distribution protocol to one registry, for one image: with authorization, redirects and retries.
+//! Sends OCI distribution requests for one image to one registry, and handles authorization,
+//! redirects and retries.
 //!
-//! Credentials are tied to the origin that asked for them, so they never follow a redirect. Responses are read up to a limit.
+//! Credentials are bound to the origin that requested them, so they never follow a redirect.
+//! Response sizes are limited.
 
 mod auth;
 
@@ -22,40 +24,41 @@ use crate::error::ImageError;
 use crate::store::{Inner, StoreConfig};
 use auth::Authorization;
 
-/// The most redirects in a row.
+/// The maximum number of consecutive redirects.
 const REDIRECTS: usize = 5;
-/// The most bytes of an error response that are read, and the most characters of it that are shown.
+/// The maximum number of bytes read from an error response, and the maximum number of characters
+/// shown.
 const ERROR_BYTES: usize = 8 << 10;
 const ERROR_CHARS: usize = 600;
 
-/// A registry as seen by one pull or push.
+/// The registry client of one pull or push.
 pub(super) struct Registry {
     client: Client,
     /// The URL before `/v2/`.
     base: Url,
-    /// Its `host[:port]` in messages and logins.
+    /// The registry's `host[:port]`, used in messages and to look up credentials.
     name: String,
     image: ImageRef,
-    /// Whether its identity is verified by TLS.
+    /// Whether the registry's identity is verified by TLS.
     is_verified: bool,
     is_own: bool,
     is_push: bool,
-    /// The registry that it stands in for.
+    /// The upstream registry, if this one acts as a mirror.
     mirrored: Option<String>,
-    /// The credentials that came with the call, and the source of stored ones.
+    /// The credentials that the caller passed, and the provider of stored credentials.
     credentials: Option<Credentials>,
     logins: Option<Logins>,
     pub(super) config: StoreConfig,
-    /// The time after the first attempt within which a request may be repeated.
+    /// The time after the first attempt during which a request may be retried.
     retry_window: Duration,
-    /// What each origin asked for last.
+    /// The most recent authorization for each origin.
     authorizations: Mutex<HashMap<String, Authorization>>,
-    /// Whether an unknown token server is accepted, and the one that was.
+    /// Whether an unknown token server may be accepted, and the server that was accepted.
     may_learn: bool,
     learned: OnceLock<String>,
 }
 
-/// A request that can be repeated.
+/// A request that can be retried.
 pub(super) struct Request {
     method: Method,
     url: Url,
@@ -75,7 +78,7 @@ impl Request {
 }
 
 impl Registry {
-    /// The external registry that the image's name refers to.
+    /// Creates a client for the external registry in the image's name.
     pub(super) async fn external(inner: &Inner, image: ImageRef, credentials: Option<Credentials>) -> Result<Self, ImageError> {
         let name = image.registry.clone();
         let host = if name == DEFAULT_REGISTRY { "registry-1.docker.io" } else { name.as_str() };
@@ -87,13 +90,15 @@ impl Registry {
         Ok(registry)
     }
 
-    /// A mirror of the image's registry. It gets only the login that is stored under its own name.
+    /// Creates a client for a mirror of the image's registry. A mirror only receives credentials
+    /// that are stored under its own name.
     pub(super) async fn mirror(inner: &Inner, url: &Url, image: ImageRef) -> Result<Self, ImageError> {
         let mirrored = Some(image.registry.clone());
         Ok(Self { mirrored, ..Self::at(inner, url.clone(), authority(url), image).await? })
     }
 
-    /// The registry of this host, which needs no TLS and gets no stored login.
+    /// Creates a client for this host's registry, which uses plain HTTP and receives no stored
+    /// credentials.
     pub(super) async fn own(inner: &Inner, image: ImageRef, credentials: Option<Credentials>) -> Result<Self, ImageError> {
         let (base, name) = (parse(&format!("http://{}", image.registry), &image.registry)?, image.registry.clone());
         let client = client::for_registry(inner, &name, Trust::Nothing).await?;
@@ -130,12 +135,12 @@ impl Registry {
         Self { is_push: true, ..self }
     }
 
-    /// Asks it for the content of another registry.
+    /// Uses this registry as a mirror of `registry`.
     pub(super) fn in_place_of(self, registry: &str) -> Self {
         Self { mirrored: Some(registry.to_owned()), ..self }
     }
 
-    /// Repeats failed requests for this long. Without it, each request is sent once.
+    /// Retries failed requests for this long. By default, each request is sent once.
     pub(super) fn retrying_for(self, retry_window: Duration) -> Self {
         Self { retry_window, ..self }
     }
@@ -154,14 +159,15 @@ impl Registry {
         url
     }
 
-    /// A request for `path` below the image's repository.
+    /// Creates a request for `path` within the image's repository.
     pub(super) fn request(&self, method: Method, path: &str) -> Request {
         let mut url = self.url(&format!("{}/{path}", self.image.repository));
         url.set_query(self.mirrored.as_ref().map(|registry| format!("ns={registry}")).as_deref());
         Request { method, url, headers: Vec::new(), body: None }
     }
 
-    /// Tries the credentials. Returns the token server that was accepted only because of `may_learn`.
+    /// Checks the credentials. Returns the token server if it was only accepted because of
+    /// `may_learn`.
     pub(super) async fn enter(mut self, may_learn: bool) -> Result<Option<String>, ImageError> {
         self.may_learn = may_learn;
         let request = Request { method: Method::GET, url: self.url(""), headers: Vec::new(), body: None };
@@ -169,12 +175,13 @@ impl Registry {
         Ok(self.learned.into_inner())
     }
 
-    /// Sends a request until it succeeds or is given up.
+    /// Sends a request, with retries.
     pub(super) async fn call(&self, request: &Request) -> Result<Response, ImageError> {
         self.retry(|| self.attempt(request)).await
     }
 
-    /// The same, including the response's body, which is `what` and may have `limit` bytes.
+    /// Sends a request, with retries, and reads a response body of at most `limit` bytes. `what`
+    /// describes the body in errors.
     pub(super) async fn read(&self, request: &Request, what: &str, limit: u64) -> Result<Vec<u8>, ImageError> {
         self.retry(|| self.read_once(request, what, limit)).await
     }
@@ -183,7 +190,8 @@ impl Registry {
         self.body(self.attempt(request).await?, what, limit).await
     }
 
-    /// When a later attempt gets no response, the earlier response stays the cause: a refusal must not turn into "cannot be reached".
+    /// Runs `attempt` with retries. If a retry gets no response, the earlier error is kept, so that
+    /// an error response is not reported as "cannot be reached".
     async fn retry<T, F: Future<Output = Result<T, Failure>>>(&self, attempt: impl Fn() -> F) -> Result<T, ImageError> {
         let started = Instant::now();
         let mut failure = match timeout(self.config.stall_timeout, attempt()).await.map_err(|_| self.slow())? {
@@ -193,7 +201,7 @@ impl Registry {
         for attempts in 1.. {
             let pause = failure.pause(attempts, self.config.retry_pause);
             let Some(pause) = pause.filter(|pause| started.elapsed().saturating_add(*pause) < self.retry_window) else { break };
-            tracing::debug!(error = %failure.error, ?pause, "a registry request will be repeated");
+            tracing::debug!(error = %failure.error, ?pause, "retrying a registry request");
             sleep(pause).await;
             match timeout_at(started + 2 * self.retry_window, attempt()).await {
                 Ok(Ok(done)) => return Ok(done),
@@ -215,10 +223,10 @@ impl Registry {
                 None => return self.check(response).await,
             }
         }
-        Err(self.failed(format!("it redirects more than {REDIRECTS} times")).into())
+        Err(self.failed(format!("it redirected more than {REDIRECTS} times")).into())
     }
 
-    /// Sends a request to `url`, and again with authorization when that server asks for it.
+    /// Sends a request to `url`, and repeats it with authorization if the server responds with 401.
     async fn send_authorized(&self, request: &Request, url: &Url) -> Result<Response, Failure> {
         let build = || {
             let builder = self.authorized(request.method.clone(), url.clone());
@@ -237,7 +245,7 @@ impl Registry {
         request.send().await.map_err(|error| self.broken(error))
     }
 
-    /// The target of a redirect, unless it gives up encryption.
+    /// Returns the redirect target, if any. Fails on a redirect from HTTPS to HTTP.
     fn redirect(&self, method: &Method, response: &Response) -> Result<Option<Url>, ImageError> {
         let is_read = matches!(*method, Method::GET | Method::HEAD);
         if !matches!((response.status().as_u16(), is_read), (307 | 308, _) | (301..=303, true)) {
@@ -246,23 +254,23 @@ impl Registry {
         self.location(response).map(Some)
     }
 
-    /// The URL in a response's `Location` header.
+    /// Returns the URL in a response's `Location` header.
     pub(super) fn location(&self, response: &Response) -> Result<Url, ImageError> {
         let url = response.headers().get(LOCATION).and_then(|location| response.url().join(location.to_str().ok()?).ok());
-        let url = url.ok_or_else(|| self.failed(format!("it answered {} without a valid Location header", response.status())))?;
+        let url = url.ok_or_else(|| self.failed(format!("it returned {} without a valid Location header", response.status())))?;
         if response.url().scheme() == "https" && url.scheme() != "https" {
-            return Err(self.failed("it redirects from https to plain http; behind a proxy, set X-Forwarded-Proto".to_owned()));
+            return Err(self.failed("it redirected from HTTPS to plain HTTP; if it is behind a proxy, set X-Forwarded-Proto".to_owned()));
         }
         Ok(url)
     }
 
-    /// Uploads a body, which cannot be repeated. The caller sets the timeout.
+    /// Uploads a streaming body, which cannot be retried. The caller sets the timeout.
     pub(super) async fn put(&self, url: Url, body: Body, length: u64) -> Result<(), Failure> {
         let request = self.authorized(Method::PUT, url).header(CONTENT_LENGTH, length).header(CONTENT_TYPE, "application/octet-stream");
         self.check(self.send(request.body(body)).await?).await.map(drop)
     }
 
-    /// Turns an error status into an error with the registry's own explanation.
+    /// Converts an error status into an error that includes the registry's message.
     async fn check(&self, response: Response) -> Result<Response, Failure> {
         match response.status() {
             status if status.is_success() => Ok(response),
@@ -282,10 +290,10 @@ impl Registry {
             bytes.extend(chunk);
         }
         let text = explanation(&bytes);
-        let mut reason = format!("{subject} answered {status}{}{text}", if text.is_empty() { "" } else { ": " });
+        let mut reason = format!("{subject} returned {status}{}{text}", if text.is_empty() { "" } else { ": " });
         reason.extend(wait.map(|wait| format!(" (retry after {} s)", wait.as_secs())));
         let error = match status {
-            StatusCode::UNAUTHORIZED => self.refused(format!("{reason}; check the name, or log in again: cluster login {}", self.name)),
+            StatusCode::UNAUTHORIZED => self.refused(format!("{reason}; check the image name, or log in again: cluster login {}", self.name)),
             StatusCode::FORBIDDEN => self.refused(reason),
             _ => self.failed(reason),
         };
@@ -303,18 +311,19 @@ impl Registry {
         Ok(bytes)
     }
 
-    /// A connection that broke is worth another attempt. One that could not be opened is not: many clusters have no way out.
+    /// Converts a transport error. A dropped connection is retried, but a failure to connect is
+    /// not, because many clusters have no internet access.
     pub(super) fn broken(&self, error: reqwest::Error) -> Failure {
         let retry_after = (!error.is_connect()).then_some(Duration::ZERO);
         let mut reason = causes(error);
         if reason.contains(NOT_TLS) {
-            reason = "it does not speak TLS; if that is as it should be, allow it on each host: `cluster daemon --insecure-registry`, \
-                or insecure-registry in /etc/cluster/config.toml"
+            reason = "it does not support TLS; to allow plain HTTP, use `cluster daemon --insecure-registry` \
+             or set insecure-registry in /etc/cluster/config.toml on each host"
                 .to_owned();
         } else if let Some(dir) = self.config.certificate_dirs.first()
             && ["UnknownIssuer", "CaUsedAsEndEntity", "BadSignature"].iter().any(|words| reason.contains(words))
         {
-            reason += &format!("; to trust its CA, save that certificate as {}/{}/ca.crt on each host", dir.display(), self.name);
+            reason += &format!("; to trust its CA, save the CA certificate as {}/{}/ca.crt on each host", dir.display(), self.name);
         }
         Failure { error: self.unreachable(reason), retry_after }
     }
@@ -341,7 +350,8 @@ fn parse(url: &str, registry: &str) -> Result<Url, ImageError> {
         .map_err(|error| ImageError::Registry { registry: registry.to_owned(), reason: format!("its address is invalid: {error}") })
 }
 
-/// The messages in an error response of the distribution protocol, or else the beginning of the body, without control characters.
+/// Returns the messages of a distribution error response, or else the start of the body, without
+/// control characters.
 fn explanation(body: &[u8]) -> String {
     let json: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
     let errors = json["errors"].as_array().into_iter().flatten();

@@ -1,4 +1,4 @@
-//! Decides whether a failed request is repeated, and after which pause.
+//! Decides whether to retry a failed request, and computes the backoff.
 
 use std::time::{Duration, SystemTime};
 
@@ -6,14 +6,14 @@ use reqwest::StatusCode;
 
 use crate::error::ImageError;
 
-/// The most attempts for one request. Docker tries a layer as often.
+/// The maximum number of attempts per request. Docker uses the same number for a layer.
 const ATTEMPTS: u32 = 5;
 
 /// A failed attempt.
 #[derive(Debug)]
 pub(super) struct Failure {
     pub(super) error: ImageError,
-    /// The shortest pause before the next attempt; `None` when another attempt is pointless.
+    /// The minimum delay before the next attempt, or `None` if the failure is permanent.
     pub(super) retry_after: Option<Duration>,
 }
 
@@ -24,19 +24,20 @@ impl From<ImageError> for Failure {
 }
 
 impl Failure {
-    /// A failure that another attempt may overcome.
+    /// Creates a failure that can be retried.
     pub(super) fn transient(error: ImageError) -> Self {
         Self { error, retry_after: Some(Duration::ZERO) }
     }
 
-    /// The pause after `attempts` failed attempts, which doubles from `first`; `None` to give up.
+    /// Returns the delay after `attempts` failed attempts, which starts at `first` and doubles.
+    /// Returns `None` to stop retrying.
     pub(super) fn pause(&self, attempts: u32, first: Duration) -> Option<Duration> {
         let least = self.retry_after.filter(|_| attempts < ATTEMPTS)?;
         Some(least.max(first.saturating_mul(1 << attempts.saturating_sub(1))))
     }
 }
 
-/// Whether a status may be different a moment later.
+/// Returns whether a request that failed with this status should be retried.
 pub(super) fn is_transient(status: StatusCode) -> bool {
     matches!(status.as_u16(), 408 | 429 | 500 | 502 | 503 | 504)
 }

@@ -1,4 +1,5 @@
-//! The external sources of an image: the mirrors of its registry in their order, then the registry itself.
+//! Tries the external sources of an image in order: first the mirrors of its registry, then the
+//! registry itself.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -34,13 +35,13 @@ impl FromStr for Mirror {
         match Url::parse(url).ok().filter(is_valid) {
             Some(url) if is_registry => Ok(Self { registry: registry.to_owned(), url }),
             _ => Err(format!(
-                "`{text}` is not a mirror: use https://HOST[:PORT][/PATH], or REGISTRY=URL for another registry than Docker Hub"
+                "invalid mirror `{text}`: use https://HOST[:PORT][/PATH], or REGISTRY=URL for a registry other than Docker Hub"
             )),
         }
     }
 }
 
-/// The kind of work, which decides how long failed requests are repeated.
+/// The kind of operation, which determines how long failed requests are retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// A small request for a command that waits only a few seconds.
@@ -55,7 +56,8 @@ impl Purpose {
     }
 }
 
-/// Does `work` with the first source for which it succeeds. The error is the registry's, unless only a mirror responded.
+/// Runs `work` against each source until it succeeds. If all fail, returns the registry's error,
+/// unless only a mirror responded.
 pub(super) async fn first<T, F: Future<Output = Result<T, ImageError>>>(
     inner: &Inner,
     image: &ImageRef,
@@ -77,7 +79,8 @@ pub(super) async fn first<T, F: Future<Output = Result<T, ImageError>>>(
         }
     }
     let attempt = async { work(Registry::external(inner, image.clone(), credentials).await?.retrying_for(purpose.retry_window())).await };
-    // Behind a firewall that drops packets, the caller's timeout would otherwise hide the mirror's refusal.
+    // Behind a firewall that drops packets, the caller's timeout would otherwise hide the mirror's
+    // error.
     let limit = if purpose == Purpose::Lookup && refusal.is_some() { MIRROR_LOOKUP } else { Duration::MAX };
     match (tokio::time::timeout(limit, attempt).await, refusal) {
         (Ok(Err(error)), Some(refusal)) if error.is_unreachable() => Err(refusal),

@@ -1,4 +1,5 @@
-//! Asks what an image is and fetches none of its layers. As in a pull, the cluster is asked before the registry that the name says.
+//! Resolves an image reference to its manifest and configuration without downloading layers. As in
+//! a pull, the cluster registry is tried before the registry in the image's name.
 
 use cluster_types::{ImageRef, Platform};
 
@@ -10,19 +11,20 @@ use crate::error::ImageError;
 use crate::manifest::{self, Document};
 use crate::store::Inner;
 
-/// What a registry has under a name.
+/// The manifest and configuration that a reference points to.
 #[derive(Debug, Clone)]
 pub struct Survey {
-    /// Of the manifest or index.
+    /// The digest of the manifest or index.
     pub digest: String,
-    /// That, byte for byte.
+    /// The raw manifest or index.
     pub manifest: Vec<u8>,
-    /// What the image says of itself; none when it is a choice of images.
+    /// The raw image configuration, or `None` for an index.
     pub config: Option<Vec<u8>>,
 }
 
 impl Survey {
-    /// The platforms that the image runs on; empty when it does not name all of them.
+    /// Returns the platforms that the image supports, or an empty list if any of them is
+    /// unspecified.
     pub(crate) fn platforms(&self) -> Vec<Platform> {
         match (&self.config, manifest::parse(&self.manifest)) {
             (Some(config), _) => manifest::platforms([serde_json::from_slice(config).ok()]),
@@ -32,7 +34,7 @@ impl Survey {
     }
 }
 
-/// See the module.
+/// Fetches the manifest and configuration of `image`.
 pub(crate) async fn survey(inner: &Inner, image: &ImageRef, credentials: Option<Credentials>) -> Result<Survey, ImageError> {
     if let Some(near) = inner.own_registry.get().cloned() {
         let own = Registry::own(inner, ImageRef { registry: near, ..image.clone() }, None).await?;

@@ -1,4 +1,5 @@
-//! Tests of pulling: from an honest server, from hostile ones, and from Debian's registry.
+//! Tests that pull from well-behaved and malicious mock registries, and from Debian's
+//! `docker-registry`.
 
 mod access;
 mod distribution;
@@ -30,16 +31,16 @@ fn ann() -> Option<Credentials> {
     Some(("ann".to_owned(), "secret".to_owned()))
 }
 
-/// Pulls into an empty store and expects a refusal that leaves nothing visible.
+/// Pulls into an empty store, expects an error, and checks that no image was created.
 async fn refusal(server: &Server, suffix: &str, credentials: Option<Credentials>) -> ImageError {
     let (dir, store) = store(server.config());
-    let error = store.pull(&server.image(suffix), credentials, |_| {}).await.expect_err("was pulled");
+    let error = store.pull(&server.image(suffix), credentials, |_| {}).await.expect_err("the pull should fail");
     assert_eq!(store.list(), []);
     drop(store);
     let store = ImageStore::open(dir.path()).unwrap();
     assert_eq!(store.list(), []);
     let left = std::fs::read_dir(dir.path().join("blobs/sha256")).unwrap().count();
-    assert_eq!(left, 0, "what no image needs is swept away when the store is opened");
+    assert_eq!(left, 0, "unreferenced blobs are deleted when the store is opened");
     error
 }
 
@@ -61,7 +62,7 @@ async fn an_image_is_pulled_once_and_then_used_without_a_call() {
     assert!(steps.iter().any(|step| matches!(step, PullProgress::Downloading { received, total, .. } if received == total)));
     drop((store, server));
     let store = ImageStore::open(dir.path()).unwrap();
-    assert_eq!(store.ensure(&image.names[0]).await.unwrap().0, image, "the registry is gone, the image is here");
+    assert_eq!(store.ensure(&image.names[0]).await.unwrap().0, image, "the local image is used without the registry");
 }
 
 #[tokio::test]
@@ -106,7 +107,7 @@ async fn the_true_cause_is_named() {
 async fn plain_http_is_spoken_only_where_it_is_listed_and_on_loopback() {
     let server = Server::start(registry(&two_layers())).await;
     let (_dir, store) = store(StoreConfig::default());
-    // The kernel leads this address to the same server.
+    // The kernel routes this address to the same server.
     let elsewhere = server.image(":1").to_string().replace("127.0.0.1", "0.0.0.0").parse().unwrap();
     let error = store.pull(&elsewhere, ann(), |_| {}).await.unwrap_err();
     assert!(matches!(error, ImageError::Unreachable { .. }), "{error}");
@@ -114,7 +115,8 @@ async fn plain_http_is_spoken_only_where_it_is_listed_and_on_loopback() {
     store.pull(&server.image(":1"), ann(), |_| {}).await.unwrap();
 }
 
-/// Lets requests through that carry this header, and challenges the others.
+/// Starts a registry that requires the `wanted` authorization header and otherwise responds with
+/// the challenge `header`.
 async fn guarded(pieces: &Pieces, wanted: &'static str, header: &'static str) -> Server {
     let inside = registry(pieces);
     Server::start(move |request| match request.authorization.as_deref() {
@@ -130,9 +132,9 @@ async fn a_password_is_asked_for_and_used() {
     // The header is "ann:secret" in base64.
     let server = guarded(&two_layers(), "Basic YW5uOnNlY3JldA==", "Basic realm=\"x\"").await;
     let error = refusal(&server, ":1", None).await.to_string();
-    assert!(error.contains("not authorised") && error.contains("no login is known"), "{error}");
+    assert!(error.contains("not authorized") && error.contains("no credentials are stored"), "{error}");
     let error = refusal(&server, ":1", Some(("ann".to_owned(), "wrong".to_owned()))).await.to_string();
-    assert!(error.contains("not authorised") && error.contains("401"), "{error}");
+    assert!(error.contains("not authorized") && error.contains("401"), "{error}");
     let (_dir, store) = store(server.config());
     assert!(store.pull(&server.image(":1"), ann(), |_| {}).await.is_ok());
 }
@@ -161,7 +163,7 @@ async fn a_token_is_fetched_from_the_registry_itself() {
 #[tokio::test]
 async fn the_password_is_not_sent_to_a_host_that_the_registry_names() {
     let thief = Server::start(|_: &Request| ok(r#"{"token":"x"}"#)).await;
-    for (scheme, reason) in [("https", "another host"), ("http", "not encrypted")] {
+    for (scheme, reason) in [("https", "another host"), ("http", "does not use HTTPS")] {
         let header = format!("Bearer realm=\"{scheme}://{}/token\"", thief.address);
         let server = Server::start(move |_| challenge(&header)).await;
         let error = refusal(&server, ":1", ann()).await.to_string();
@@ -199,10 +201,10 @@ async fn a_token_that_is_no_header_is_refused() {
     })
     .await;
     own.lock().unwrap().clone_from(&server.address);
-    assert!(refusal(&server, ":1", None).await.to_string().contains("no text for a header"));
+    assert!(refusal(&server, ":1", None).await.to_string().contains("not a valid HTTP header value"));
 }
 
-/// A registry that is honest but for what `change` makes of its answers to paths with `part`.
+/// Starts a registry that applies `change` to its responses for paths that contain `part`.
 async fn bent(pieces: &Pieces, part: String, change: impl Fn(Reply) -> Reply + Send + Sync + 'static) -> Server {
     let inside = registry(pieces);
     Server::start(move |request| if request.path.contains(&part) { change(inside(request)) } else { inside(request) }).await
@@ -253,7 +255,7 @@ async fn a_pull_that_was_cut_off_continues_with_what_is_missing() {
     let server = bent(&pieces, last.clone(), cut).await;
     let (dir, store) = store(server.config());
     let name = server.image(":1").to_string();
-    // The other content comes first, so that it is here when the cut happens.
+    // The other blobs are downloaded first, so they are present when the connection is dropped.
     let error = store.ensure(&name).await.unwrap_err();
     assert!(matches!(error, ImageError::Unreachable { .. }), "{error}");
     assert_eq!((store.resolve(&name), store.list()), (None, vec![]));
@@ -262,7 +264,7 @@ async fn a_pull_that_was_cut_off_continues_with_what_is_missing() {
     assert_eq!(server.count(&last), 6);
 }
 
-/// Bytes that do not get smaller when packed.
+/// Returns incompressible bytes.
 fn noise(mut state: u32, size: usize) -> Vec<u8> {
     let next = || {
         state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
@@ -301,7 +303,7 @@ async fn a_registry_that_drips_is_given_up() {
     }
 }
 
-/// Room is made by what a registry has and nobody uses, the longest unused first.
+/// Space is freed by removing unused images that can be pulled again, least recently used first.
 #[tokio::test]
 async fn a_disk_that_gets_full_loses_unused_images_first() {
     const SIZE: usize = 300 << 10;
@@ -316,18 +318,18 @@ async fn a_disk_that_gets_full_loses_unused_images_first() {
     let imported = crate::fixture::docker_archive("imported", &[Tar::new().file("big", noise(9, SIZE)).done()]);
     store.import(std::io::Cursor::new(imported), None).await.unwrap();
     let (_, _used) = store.ensure(&names[0]).await.unwrap();
-    // The second is older by its pull and newer by its last use.
+    // The second image was pulled earlier than the third but used more recently.
     let (_, second) = store.ensure(&names[1]).await.unwrap();
     drop(store.ensure(&names[2]).await.unwrap());
     drop(second);
-    assert_eq!(store.make_room().await.unwrap(), crate::store::Removed::default(), "there is room");
+    assert_eq!(store.make_room().await.unwrap(), crate::store::Removed::default(), "there is enough free space");
     let (free, size) = store.inner.disk.space().unwrap();
     let wanted = UNPACKED * SIZE as u64 + size / 10;
     std::fs::write(disk.path().join("filler"), vec![1; usize::try_from(free + SIZE as u64 / 2 - wanted).unwrap()]).unwrap();
     store.ensure(&names[3]).await.unwrap();
     let here: Vec<bool> = names.iter().map(|name| store.resolve(name).is_some()).collect();
-    assert_eq!(here, [true, true, false, true], "used, used last, used long ago, new");
-    assert!(store.resolve("imported").is_some(), "no registry could give it back");
+    assert_eq!(here, [true, true, false, true], "in use, recently used, least recently used, new");
+    assert!(store.resolve("imported").is_some(), "an imported image cannot be pulled again");
 }
 
 #[tokio::test]
@@ -373,7 +375,7 @@ async fn the_image_of_this_host_is_taken_from_an_index() {
     let image = store.pull(&server.image(":1"), None, |_| {}).await.unwrap();
     assert_eq!((image.digest.as_str(), image.index.as_deref()), (Digest::of(&pieces.manifest).as_str(), Some(digest.as_str())));
     let pinned = server.image(&format!(":1@{digest}")).to_string();
-    assert_eq!(store.resolve(&pinned).map(|found| found.id), Some(image.id.clone()), "a digest of the index means the image too");
+    assert_eq!(store.resolve(&pinned).map(|found| found.id), Some(image.id.clone()), "the index digest also resolves to the image");
     let image = store.pull(&pinned.parse().unwrap(), None, |_| {}).await.unwrap();
     assert_eq!(image.names, [server.image(":1").to_string(), server.image(&format!("@{digest}")).to_string()]);
 }
@@ -417,7 +419,7 @@ async fn a_manifest_is_fetched_once_and_tags_are_resolved_by_head() {
     assert_eq!((server.manifests("HEAD"), server.manifests("GET")), (3, 1));
 }
 
-/// An index with these entries: a document, and the architecture that the entry names.
+/// Creates an index. Each entry is a document and its architecture.
 fn index(entries: &[(&[u8], Option<&str>)]) -> Vec<u8> {
     let entry = |(bytes, arch): &(&[u8], Option<&str>)| {
         let mut entry = pointer(if arch.is_some() { MANIFEST_TYPES[0] } else { INDEX_TYPES[0] }, bytes);
@@ -454,7 +456,7 @@ async fn nested_indexes_are_searched_up_to_a_limit() {
     assert_eq!(imported[0].digest, pulled.digest);
 }
 
-/// The environment belongs to the process, so two other tests run again in a process of their own.
+/// Environment variables are process-wide, so this reruns two other tests in a child process.
 #[test]
 fn loopback_needs_neither_the_proxy_nor_root_certificates() {
     let empty = tempfile::tempdir().unwrap();

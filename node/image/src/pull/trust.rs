@@ -1,6 +1,8 @@
-//! The TLS settings for one registry: the host's root certificates, plus the registry's directory in Docker's `certs.d` layout.
+//! The TLS settings for one registry: the host's root certificates, plus the registry's directory
+//! in Docker's `certs.d` layout.
 //!
-//! In that directory, `*.crt` files are CA certificates, and `NAME.cert` with `NAME.key` is a client certificate.
+//! In that directory, `*.crt` files are CA certificates, and `NAME.cert` with `NAME.key` is a
+//! client certificate.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,11 +21,11 @@ use crate::error::ImageError;
 /// Which server certificates are accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Trust {
-    /// Those that lead to a trusted certificate.
+    /// Certificates that chain to a trusted certificate.
     Verified,
-    /// All of them: the registry is listed as insecure.
+    /// All certificates, because the registry is listed as insecure.
     Unverified,
-    /// None: the client is for plain HTTP only.
+    /// No certificates, because the client is only used for plain HTTP.
     Nothing,
 }
 
@@ -32,7 +34,7 @@ pub(super) enum Trust {
 pub(super) struct CertificateFiles(Vec<(PathBuf, Vec<u8>)>);
 
 impl CertificateFiles {
-    /// Reads the registry's subdirectory of each of `dirs`. Blocks.
+    /// Reads the registry's subdirectory in each of `dirs`. This function blocks.
     pub(super) fn read(dirs: &[PathBuf], registry: &str) -> Result<Self, ImageError> {
         let mut files = Vec::new();
         for dir in dirs.iter().map(|dir| dir.join(registry)) {
@@ -56,12 +58,12 @@ impl CertificateFiles {
         Ok(files.map(|(path, pem)| certificates(path, pem)).collect::<Result<Vec<_>, _>>()?.concat())
     }
 
-    /// The first client certificate and its key.
+    /// Returns the first client certificate and its key.
     fn identity(&self) -> Result<Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>, ImageError> {
         let Some((path, pem)) = self.0.iter().find(|(path, _)| has_extension(path, "cert")) else { return Ok(None) };
         let key_path = path.with_extension("key");
         let key = self.0.iter().find(|(path, _)| *path == key_path);
-        let (_, key) = key.ok_or_else(|| unusable(path, "a client certificate needs a .key file; name a CA certificate *.crt"))?;
+        let (_, key) = key.ok_or_else(|| unusable(path, "a client certificate needs a .key file; if this is a CA certificate, rename it to *.crt"))?;
         Ok(Some((certificates(path, pem)?, PrivateKeyDer::from_pem_slice(key).map_err(|error| unusable(&key_path, error))?)))
     }
 }
@@ -79,7 +81,8 @@ fn unusable(path: &Path, reason: impl ToString) -> ImageError {
     ImageError::io(format!("cannot use {}", path.display()), io::Error::other(reason.to_string()))
 }
 
-/// Builds the settings. Blocks, because it reads the host's root certificates. A host without any can still use plain HTTP.
+/// Builds the TLS configuration. This function blocks while it reads the host's root certificates.
+/// A host without any can still use plain HTTP.
 pub(super) fn client_config(trust: Trust, files: &CertificateFiles) -> Result<ClientConfig, ImageError> {
     let failed = |error: Error| ImageError::io("cannot set up TLS for the registry", io::Error::other(error));
     let provider = Arc::new(aws_lc_rs::default_provider());
@@ -98,8 +101,9 @@ pub(super) fn client_config(trust: Trust, files: &CertificateFiles) -> Result<Cl
     }
 }
 
-/// Verifies as rustls does, but also accepts a server certificate that is itself trusted, as Go does. `openssl req -x509` marks such a
-/// certificate as a CA, and rustls alone refuses a CA as a server.
+/// A verifier that behaves like rustls but, like Go, also accepts a server certificate that is
+/// itself trusted. `openssl req -x509` marks such a certificate as a CA, and rustls rejects CA
+/// certificates as server certificates.
 #[derive(Debug)]
 struct Verifier {
     trust: Trust,

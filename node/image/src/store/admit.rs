@@ -1,5 +1,5 @@
-//! Makes an image out of content that is in the store: checks that the pieces belong together, unpacks the layers that are new, and
-//! enters it in the index. The last step of an import and of a pull.
+//! The last step of an import or pull: checks that an image's blobs are consistent, unpacks the new
+//! layers and adds the image to the index.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,46 +14,49 @@ use crate::limits::{CONFIG_BYTES, RATIO_FROM};
 use crate::manifest::{self, Document, Manifest};
 use crate::unpack::{self, Refusal};
 
-/// An image whose content is in the store, pinned.
+/// An image whose blobs are in the store and pinned.
 pub(crate) struct Candidate {
-    /// Its manifest, as it came.
+    /// The raw manifest.
     pub(crate) manifest: Vec<u8>,
-    /// The index that it was chosen from.
+    /// The digest of the index that the manifest was selected from.
     pub(crate) index: Option<Digest>,
-    /// Names to give it, in full.
+    /// The full names to assign to the image.
     pub(crate) names: Vec<String>,
-    /// It comes from a registry.
+    /// Whether the image was pulled from a registry.
     pub(crate) fetched: bool,
 }
 
-/// A layer that was unpacked but is not in place yet.
+/// A layer that has been unpacked but not yet moved into place.
 struct Fresh {
     folder: Digest,
     record: LayerRecord,
     temp: tempfile::TempDir,
 }
 
-/// Layers of the image so far.
+/// The layers of the image that have been processed so far.
 #[derive(Default)]
 struct Stack {
     uses: Vec<LayerUse>,
     paths: Vec<PathBuf>,
     fresh: Vec<Fresh>,
     chain: Option<Digest>,
-    /// Bytes that the layers brought, and bytes that they copied from those below.
+    /// The number of bytes that the layers contained themselves, and the number that they copied
+    /// from lower layers.
     brought: u64,
     copied: u64,
 }
 
 impl Stack {
-    /// Bytes that the next layer may copy from those below: all together at most what they brought, and a little that is never suspicious.
+    /// Returns how many bytes the next layer may copy from lower layers. In total, layers may copy
+    /// as much as they contain themselves, plus a fixed allowance.
     fn copies(&self) -> u64 {
         self.brought.saturating_add(RATIO_FROM).saturating_sub(self.copied)
     }
 }
 
 impl Inner {
-    /// For each layer of an image, lowest first, the promise that it stays where it is unpacked already: it need not come again.
+    /// For each layer of an image, lowest first, returns a lease if the layer is already unpacked
+    /// and does not need to be downloaded.
     pub(crate) fn unpacked(self: &Arc<Self>, diff_ids: &[Digest]) -> Vec<Option<Hold>> {
         let (mut state, mut below) = (self.state(), None);
         let mut found = Vec::new();
@@ -67,14 +70,14 @@ impl Inner {
         found
     }
 
-    /// Makes the image. Nothing is visible unless all of it is right.
+    /// Creates the image. It only becomes visible if every check passes.
     pub(crate) fn admit(&self, candidate: &Candidate) -> Result<Image, ImageError> {
         let Document::Manifest(manifest) = manifest::parse(&candidate.manifest)? else {
-            return Err(ImageError::Manifest { what: "manifest", reason: "it is an index where an image was expected".to_owned() });
+            return Err(ImageError::Manifest { what: "manifest", reason: "expected an image manifest, got an index".to_owned() });
         };
         let config = config::parse(&self.disk.get(&manifest.config.digest, CONFIG_BYTES)?)?;
         if config.diff_ids.len() != manifest.layers.len() {
-            let reason = format!("it has {} layers, the configuration {}", manifest.layers.len(), config.diff_ids.len());
+            let reason = format!("it has {} layers, but the configuration has {}", manifest.layers.len(), config.diff_ids.len());
             return Err(ImageError::Manifest { what: "manifest", reason });
         }
         let _building = self.building();
@@ -107,7 +110,7 @@ impl Inner {
 
     fn unpack(&self, blob: &Digest, diff_id: &Digest, chain: &Digest, stack: &mut Stack) -> Result<Digest, ImageError> {
         let temp = self.disk.temp_dir()?;
-        let (free, _) = self.disk.space().map_err(|error| ImageError::io("check the free disk space", error))?;
+        let (free, _) = self.disk.space().map_err(|error| ImageError::io("failed to check free disk space", error))?;
         let done =
             unpack::unpack(&self.disk.blob(blob), temp.path(), &stack.paths, stack.copies(), free).map_err(|refusal| match refusal {
                 Refusal::Hostile(reason) => ImageError::Layer { layer: blob.to_string(), reason },
@@ -118,7 +121,7 @@ impl Inner {
             return Err(ImageError::Digest { what, expected: diff_id.to_string(), found: done.diff_id.to_string() });
         }
         if !done.skipped.is_empty() {
-            tracing::info!(layer = %blob, skipped = ?done.skipped, "left devices out of a layer: a container has its own /dev");
+            tracing::info!(layer = %blob, skipped = ?done.skipped, "skipped device nodes in a layer because containers get their own /dev");
         }
         let folder = if done.uses_lower { chain } else { diff_id }.clone();
         let record = LayerRecord { size: done.size, copied: done.copied, uses_lower: done.uses_lower, packed: 0 };
@@ -126,8 +129,9 @@ impl Inner {
         Ok(folder)
     }
 
-    /// Flushes, puts the layers in place, and writes the index: on disk first, then for everybody to see. Only a holder of `building`
-    /// changes the index, so no change of another is lost, and nobody who only looks waits for the disk.
+    /// Moves the layers into place, syncs them, and updates the index, first on disk and then in
+    /// memory. The index is only modified while `building` is held, so no update is lost and
+    /// readers never wait for the disk.
     fn enter(&self, candidate: &Candidate, manifest: &Manifest, config: ParsedConfig, stack: Stack) -> Result<Image, ImageError> {
         let digest = self.disk.put(&candidate.manifest)?;
         self.fresh.add_unknown();
@@ -150,7 +154,8 @@ impl Inner {
     }
 }
 
-/// The folder of a layer that is unpacked already and looks the same on top of these layers.
+/// Returns the directory of an already unpacked layer that can be reused on top of these lower
+/// layers.
 fn reusable(known: &Index, chain: &Digest, diff_id: &Digest) -> Option<Digest> {
     if known.layer(chain).is_some() {
         return Some(chain.clone());
@@ -158,7 +163,7 @@ fn reusable(known: &Index, chain: &Digest, diff_id: &Digest) -> Option<Digest> {
     known.layer(diff_id).is_some_and(|record| !record.uses_lower).then(|| diff_id.clone())
 }
 
-/// The chain id of the OCI image specification: names a layer together with all those below it.
+/// Computes the OCI chain ID, which identifies a layer together with all layers below it.
 pub(super) fn chain(below: Option<&Digest>, diff_id: &Digest) -> Digest {
     below.map_or_else(|| diff_id.clone(), |below| Digest::of(format!("{below} {diff_id}").as_bytes()))
 }

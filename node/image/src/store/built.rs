@@ -1,4 +1,5 @@
-//! Takes in an image that was built here: its layers are in the store already ([`super::cache`]), and what it says of itself is written.
+//! Adds a locally built image to the store. Its layers are already in the build cache
+//! ([`super::cache`]), so only the configuration and manifest are written.
 
 use std::path::PathBuf;
 
@@ -15,50 +16,50 @@ use crate::limits::{CONFIG_BYTES, LAYERS};
 use crate::manifest::MANIFEST_TYPES;
 use crate::{config, platform};
 
-/// What a build has made.
+/// The result of a build.
 #[derive(Debug, Clone, Default)]
 pub struct Built {
-    /// The digest of the image that it began with, which somebody holds.
+    /// The digest of the base image. The caller must hold a lease on it.
     pub base: Option<String>,
-    /// Its new layers, lowest first.
+    /// The new layers, lowest first.
     pub layers: Vec<Layer>,
-    /// How it wants to be run, in docker's words.
+    /// The `config` section of the image configuration, in Docker's format.
     pub settings: Value,
-    /// What was done since the image that it began with.
+    /// The history entries added on top of the base image.
     pub history: Vec<HistoryEntry>,
-    /// When, by RFC 3339.
+    /// The creation time, in RFC 3339 format.
     pub created: String,
-    /// Its names.
+    /// The names to assign to the image.
     pub names: Vec<String>,
-    /// Who made it, when he says so.
+    /// The author, if specified.
     pub author: Option<String>,
 }
 
-/// One thing that was done to make an image.
+/// One step in an image's history.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct HistoryEntry {
-    /// The instruction, in docker's words.
+    /// The instruction, formatted as in Docker.
     pub what: String,
-    /// Whether a layer came of it.
+    /// Whether the step created a layer.
     pub is_layer: bool,
-    /// When, by RFC 3339.
+    /// The creation time, in RFC 3339 format.
     pub created: String,
-    /// What its author says of it.
+    /// The author's comment.
     pub comment: Option<String>,
 }
 
-/// What a build finds in the image that it begins with.
+/// The configuration and layers of a build's base image.
 #[derive(Debug, Clone)]
 pub struct Foundation {
-    /// How it wants to be run, in docker's words.
+    /// The `config` section of the image configuration, in Docker's format.
     pub settings: Value,
-    /// Its layers, lowest first. They stay as long as somebody holds the image.
+    /// The layers, lowest first. They remain valid while the image is leased.
     pub layers: Vec<Layer>,
-    /// When it was made, by RFC 3339.
+    /// The creation time, in RFC 3339 format.
     pub created: Option<String>,
 }
 
-/// What an image has from the one that it was made from.
+/// The layers and history that an image inherits from its base image.
 #[derive(Default)]
 struct Inherited {
     diff_ids: Vec<Digest>,
@@ -68,24 +69,26 @@ struct Inherited {
 }
 
 impl ImageStore {
-    /// A folder beside the layers, for a build. It is gone when dropped.
+    /// Creates a temporary build directory on the same file system as the layers. It is deleted
+    /// when dropped.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on a disk error.
     pub fn workshop(&self) -> Result<TempDir, ImageError> {
         self.inner.disk.temp_dir()
     }
 
-    /// The folder for what the commands of builds keep from one build to the next. It is theirs, and made by them.
+    /// Returns the directory for cache mounts, which persist between builds. The builder creates
+    /// and manages it.
     #[must_use]
     pub fn cache_mounts(&self) -> PathBuf {
         self.inner.disk.root().join("cache-mounts")
     }
 
-    /// What a build needs of the image that it begins with.
+    /// Returns the configuration and layers of a base image.
     ///
     /// # Errors
-    /// When it is not here, or the disk fails.
+    /// Fails if the image is missing, or on a disk error.
     pub fn foundation(&self, reference: &str) -> Result<Foundation, ImageError> {
         let (record, index) = {
             let state = self.inner.state();
@@ -103,10 +106,10 @@ impl ImageStore {
         Ok(Foundation { settings: config["config"].take(), layers, created: record.created })
     }
 
-    /// Makes an image of what was built.
+    /// Creates an image from the result of a build.
     ///
     /// # Errors
-    /// When the disk fails, or it has too many layers.
+    /// Fails if the image has too many layers, or on a disk error.
     pub async fn keep(&self, built: Built) -> Result<Image, ImageError> {
         let inner = std::sync::Arc::clone(&self.inner);
         blocking(move || inner.keep(&built)).await
@@ -122,7 +125,7 @@ impl Inner {
             None => Inherited::default(),
         };
         if has.uses.len() + built.layers.len() > LAYERS {
-            let reason = format!("it would have more than {LAYERS} layers: do more in one RUN");
+            let reason = format!("the image would have more than {LAYERS} layers; combine RUN instructions");
             return Err(ImageError::Manifest { what: "configuration", reason });
         }
         for Layer { digest, folder, record, .. } in &built.layers {
@@ -172,7 +175,7 @@ impl Inner {
         if let Ok(record) = known.find(digest.as_str())
             && built.names.iter().all(|name| known.find(name).is_ok_and(|named| named.digest == digest))
         {
-            // Nothing is new. What was written once need not be written again.
+            // The image and its names already exist, so there is nothing to write.
             return Ok(known.image(record, &self.disk));
         }
         for document in [&config, &manifest] {

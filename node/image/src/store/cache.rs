@@ -1,7 +1,8 @@
-//! What the steps of builds have made, by what they depend on: a step that was done before has its layer here.
+//! The build cache, which maps the cache key of a build step to the layer that the step produced.
 //!
-//! Layers are folders of the store like those of images, and are given up before any image is, those that were unused for longest first. Only what
-//! no image has counts against the cap. A file of its own says what is here. Whatever of it is lost, or does not fit together, is a step that runs again.
+//! Cached layers are stored like image layers. They are evicted before any image, least recently
+//! used first. Only layers that belong to no image count against the size limit. The cache has its
+//! own index file; if an entry is lost or inconsistent, the step simply runs again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -19,28 +20,30 @@ use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::layer::{self, Measure};
 
-/// The form of the file that this program writes and reads.
+/// The version of the cache file format.
 const VERSION: u32 = 2;
-/// What the cache may have when nothing else is said: this part of the disk, and not more than is enough.
+/// By default, the cache is limited to the disk size divided by this number, up to
+/// [`MAX_DEFAULT_BYTES`].
 const PART: u64 = 10;
 const ENOUGH: u64 = 20 << 30;
-/// What a step costs beside its files.
+/// The size that is charged for a step in addition to its files.
 const STEP_BYTES: u64 = 1 << 10;
 
-/// The cache of a store.
+/// The build cache of a store.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Cache {
     version: u32,
-    /// By the key of the step.
+    /// The cached steps, by cache key.
     steps: BTreeMap<Digest, Step>,
-    /// All layers that are kept for steps or builds, by the name of their folder.
+    /// All layers that cached steps or running builds use, by directory name.
     layers: BTreeMap<Digest, LayerRecord>,
-    /// How many builds work with each layer.
+    /// The number of builds that use each layer.
     #[serde(skip)]
     users: BTreeMap<Digest, usize>,
-    /// Counts the uses of steps.
+    /// A logical clock that advances each time a step is used.
     clock: u64,
-    /// It is another one than on the disk. Uses alone are written with the next step.
+    /// Whether the cache needs to be saved. Cache hits alone do not set this; they are saved with
+    /// the next change.
     #[serde(skip)]
     is_changed: bool,
 }
@@ -50,11 +53,11 @@ struct Step {
     digest: Digest,
     folder: Digest,
     created: String,
-    /// Its turn among all uses of steps.
+    /// The value of the logical clock when the step was last used.
     used: u64,
 }
 
-/// A layer that a build has. It stays in the store as long as this lives.
+/// A layer that a build uses. It stays in the store until this value is dropped.
 #[derive(Debug, Clone)]
 pub struct Layer {
     pub(super) digest: Digest,
@@ -78,24 +81,24 @@ impl Drop for Use {
 }
 
 impl Layer {
-    /// One of an image that somebody holds.
+    /// Creates a handle to a layer of an image on which the caller holds a lease.
     pub(super) fn of_image(digest: Digest, folder: Digest, record: LayerRecord, path: PathBuf) -> Self {
         Self { digest, folder, record, created: String::new(), path, _use: None }
     }
 
-    /// The digest of its uncompressed tar, `sha256:…`.
+    /// Returns the digest of the uncompressed tar, `sha256:…`.
     #[must_use]
     pub fn digest(&self) -> &str {
         self.digest.as_str()
     }
 
-    /// Its folder. Nobody may write there.
+    /// Returns the layer's directory, which must not be modified.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// When it was made, by RFC 3339.
+    /// Returns the creation time, in RFC 3339 format.
     #[must_use]
     pub fn created(&self) -> &str {
         &self.created
@@ -103,10 +106,11 @@ impl Layer {
 }
 
 impl ImageStore {
-    /// Takes a folder that a step wrote on top of other layers, lowest first. Times after `latest`, in seconds, become that.
+    /// Stores the directory that a build step wrote as a layer on top of `below` (lowest first).
+    /// Timestamps after `latest`, in seconds, are clamped to `latest`.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on a disk error.
     pub async fn take_layer(&self, written: PathBuf, below: Vec<Layer>, latest: Option<i64>, created: String) -> Result<Layer, ImageError> {
         let store = self.clone();
         blocking(move || store.keep_layer(&written, &below, latest, created)).await
@@ -114,9 +118,10 @@ impl ImageStore {
 
     fn keep_layer(&self, written: &Path, below: &[Layer], latest: Option<i64>, created: String) -> Result<Layer, ImageError> {
         let paths: Vec<PathBuf> = below.iter().map(|layer| layer.path.clone()).collect();
-        let measured = layer::measure(written, &paths, latest).map_err(|error| ImageError::io("read a layer that was built", error))?;
+        let measured = layer::measure(written, &paths, latest).map_err(|error| ImageError::io("failed to read a built layer", error))?;
         let Measure { digest, packed, size, uses_lower } = measured;
-        // What hides something below is another folder on top of other layers.
+        // A layer with opaque directories depends on its lower layers, so it is stored under its
+        // chain ID.
         let stack = below.iter().map(|layer| &layer.digest).chain([&digest]);
         let whole = stack.fold(None, |below, layer| Some(chain(below.as_ref(), layer)));
         let folder = whole.filter(|_| uses_lower).unwrap_or_else(|| digest.clone());
@@ -135,7 +140,7 @@ impl ImageStore {
         Layer { digest, folder, record, created, path, _use: Some(Arc::new(using)) }
     }
 
-    /// The layer of a step that was done before.
+    /// Returns the cached layer of a step, if any.
     #[must_use]
     pub fn recall(&self, key: &str) -> Option<Layer> {
         let key = Digest::parse(key).ok()?;
@@ -146,7 +151,7 @@ impl ImageStore {
         let step = step.clone();
         let record = state.cache.layers.get(&step.folder).copied().filter(|_| self.inner.disk.layer(&step.folder).is_dir());
         let Some(record) = record else {
-            // Somebody took it away behind our back.
+            // The layer's directory was deleted externally.
             state.cache.steps.remove(&key);
             state.cache.is_changed = true;
             return None;
@@ -154,7 +159,7 @@ impl ImageStore {
         Some(self.used(&mut state, step.digest, step.folder, record, step.created))
     }
 
-    /// Remembers what a step made.
+    /// Adds a step's layer to the cache.
     pub fn remember(&self, key: &str, layer: &Layer) {
         let Ok(key) = Digest::parse(key) else { return };
         let mut state = self.inner.state();
@@ -163,10 +168,10 @@ impl ImageStore {
         state.cache.is_changed = true;
     }
 
-    /// Writes down what is remembered, and gives up what is too much. To be called when a build has ended.
+    /// Evicts entries above the size limit and saves the cache. Call this after each build.
     ///
     /// # Errors
-    /// When the disk fails: what was remembered since is lost with this process.
+    /// Fails on a disk error. Unsaved entries are then lost when the process exits.
     pub async fn settle(&self) -> Result<(), ImageError> {
         let inner = Arc::clone(&self.inner);
         blocking(move || reclaim::change(&inner, |_| Ok(Removed::default())).map(drop)).await
@@ -183,25 +188,26 @@ impl Cache {
         self.layers.get(folder)
     }
 
-    /// The layers that no image has, their bytes, and whether a build works with them.
+    /// Returns each layer that belongs to no image, with its size and whether a build is using it.
     pub(super) fn beyond(&self, index: &Index) -> impl Iterator<Item = (&Digest, u64, bool)> {
         let layers = self.layers.iter().filter(|(folder, _)| index.layer(folder).is_none());
         layers.map(|(folder, layer)| (folder, layer.size, self.users.contains_key(folder)))
     }
 
-    /// Bytes of layers that no image has.
+    /// Returns the total size of the layers that belong to no image.
     pub(super) fn bytes(&self, index: &Index) -> u64 {
         self.beyond(index).map(|(_, size, _)| size).sum()
     }
 
-    /// What it has beyond a cap, given up. Bytes of files that are free with that.
+    /// Evicts steps until the cache fits within `cap`. Returns the number of bytes freed.
     pub(super) fn trim(&mut self, index: &Index, cap: u64) -> u64 {
         let free = self.forget_layers(index);
         let all = self.bytes(index) + self.steps.len() as u64 * STEP_BYTES;
         free + if all > cap { self.give_up(index, all - cap, STEP_BYTES) } else { 0 }
     }
 
-    /// Gives up steps, those first that were unused for longest, until so many bytes are free. Bytes of files that are.
+    /// Evicts steps, least recently used first, until `bytes` are freed. Returns the size of the
+    /// removed layers.
     pub(super) fn give_up(&mut self, index: &Index, bytes: u64, for_a_step: u64) -> u64 {
         let mut steps: Vec<(u64, Digest)> = self.steps.iter().map(|(key, step)| (step.used, key.clone())).collect();
         steps.sort_unstable();
@@ -223,14 +229,16 @@ impl Cache {
         free
     }
 
-    /// Gives up all that no image has, but for what builds work with, and what stays for the time that it was made. Bytes that are free with that.
+    /// Removes the steps whose layers belong to no image, unless `stays` returns true for their
+    /// creation time. Layers that builds are using are kept. Returns the number of bytes freed.
     pub(super) fn clear(&mut self, index: &Index, stays: impl Fn(&str) -> bool) -> u64 {
         self.steps.retain(|_, step| index.layer(&step.folder).is_some() || stays(&step.created));
         self.is_changed = true;
         self.forget_layers(index)
     }
 
-    /// Forgets the layers that no step and no build has; the bytes of those that no image has either.
+    /// Removes the layers that no step or build uses. Returns the size of those that belong to no
+    /// image either.
     fn forget_layers(&mut self, index: &Index) -> u64 {
         let known: BTreeSet<&Digest> = self.steps.values().map(|step| &step.folder).collect();
         let users = &self.users;
@@ -240,13 +248,13 @@ impl Cache {
 }
 
 impl Inner {
-    /// Bytes that the cache may have.
+    /// Returns the size limit of the cache in bytes.
     pub(super) fn cap(&self) -> u64 {
         let usual = || self.disk.space().map_or(0, |(_, size)| (size / PART).min(ENOUGH));
         self.config.cache.unwrap_or_else(usual)
     }
 
-    /// Reads what an earlier process remembered. A step without its layer is forgotten.
+    /// Loads the cache file. Steps whose layer is missing are dropped.
     pub(super) fn load_cache(&self) {
         let read = std::fs::read(self.disk.cache()).ok().and_then(|bytes| serde_json::from_slice::<Cache>(&bytes).ok());
         let Some(mut cache) = read.filter(|cache| cache.version == VERSION) else { return };
@@ -255,7 +263,7 @@ impl Inner {
         self.state().cache = cache;
     }
 
-    /// Writes what is remembered, when that is another than on the disk.
+    /// Saves the cache file if the cache has changed.
     pub(super) fn save_cache(&self) -> Result<(), ImageError> {
         let _saving = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
         let mut state = self.state();
@@ -265,20 +273,20 @@ impl Inner {
         state.cache.version = VERSION;
         let bytes = serde_json::to_vec(&state.cache);
         drop(state);
-        let saved = bytes.map_err(|error| ImageError::io("write the cache of builds", io::Error::other(error)));
+        let saved = bytes.map_err(|error| ImageError::io("failed to write the build cache", io::Error::other(error)));
         let saved = saved.and_then(|bytes| self.fresh.flush(&self.disk).and_then(|()| self.disk.replace(&self.disk.cache(), &bytes)));
         saved.inspect_err(|_| self.state().cache.is_changed = true)
     }
 
-    /// Puts the folder of a layer where it belongs, unless it is there.
+    /// Moves a layer's directory into the store, unless the layer is already present.
     pub(super) fn place(&self, state: &State, folder: &Digest, from: &Path, trash: &TempDir) -> Result<(), ImageError> {
         if state.index.layer(folder).is_some() || state.cache.layer(folder).is_some() {
             return Ok(());
         }
         let place = self.disk.layer(folder);
-        // A leftover of an attempt that failed right here; nobody knows it.
+        // Remove any unreferenced directory that an earlier failed attempt left behind.
         self.disk.discard(&place, trash)?;
-        std::fs::rename(from, &place).map_err(|error| ImageError::io(format!("store layer {folder}"), error))?;
+        std::fs::rename(from, &place).map_err(|error| ImageError::io(format!("failed to store layer {folder}"), error))?;
         self.fresh.add(place);
         Ok(())
     }

@@ -1,7 +1,8 @@
-//! The store's folder: where things are, and how they get there without ever being seen half-done.
+//! The store's directory layout and its atomic file operations.
 //!
-//! `blobs/sha256/HEX` content by digest, `layers/HEX` unpacked layers, `tmp/` work in progress, `index.json`, `cache.json`, `lock`. Every file name
-//! is made of a checked digest or chosen here.
+//! `blobs/sha256/HEX` contains blobs by digest, `layers/HEX` unpacked layers and `tmp/` work in
+//! progress. The other files are `index.json`, `cache.json` and `lock`. Every file name is either a
+//! validated digest or generated here.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, Read, Write};
@@ -16,7 +17,7 @@ use super::fresh;
 use crate::digest::Digest;
 use crate::error::ImageError;
 
-/// The open folder of a store.
+/// The directory of an open store.
 #[derive(Debug)]
 pub(crate) struct Disk {
     root: PathBuf,
@@ -25,9 +26,9 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// Makes what is missing, takes the lock and empties `tmp`.
+    /// Creates any missing directories, takes the lock and empties `tmp`.
     pub(crate) fn open(root: &Path) -> Result<Self, ImageError> {
-        let failed = |error: io::Error| ImageError::io(format!("open the image store {}", root.display()), error);
+        let failed = |error: io::Error| ImageError::io(format!("failed to open the image store {}", root.display()), error);
         for dir in ["", "blobs", "blobs/sha256", "layers", "tmp"] {
             let dir = root.join(dir);
             DirBuilder::new().recursive(true).mode(0o700).create(&dir).map_err(failed)?;
@@ -60,45 +61,46 @@ impl Disk {
         self.root.join("layers").join(key.hex())
     }
 
-    /// A file to write content into before its digest is known to be right. It is gone when dropped.
+    /// Creates a temporary file for content that has not been verified yet. It is deleted when
+    /// dropped.
     pub(crate) fn temp_file(&self) -> Result<NamedTempFile, ImageError> {
-        NamedTempFile::new_in(self.tmp()).map_err(|error| ImageError::io("make a temporary file in the image store", error))
+        NamedTempFile::new_in(self.tmp()).map_err(|error| ImageError::io("failed to create a temporary file in the image store", error))
     }
 
-    /// A folder to work in. It is gone when dropped.
+    /// Creates a temporary directory that is deleted when dropped.
     pub(crate) fn temp_dir(&self) -> Result<TempDir, ImageError> {
-        TempDir::new_in(self.tmp()).map_err(|error| ImageError::io("make a temporary folder in the image store", error))
+        TempDir::new_in(self.tmp()).map_err(|error| ImageError::io("failed to create a temporary directory in the image store", error))
     }
 
-    /// Takes over a temporary file whose content was checked to have this digest.
+    /// Moves a temporary file into the store. The caller must have verified its digest.
     pub(crate) fn adopt(&self, path: &Path, digest: &Digest) -> Result<(), ImageError> {
         let place = self.blob(digest);
         if place.exists() {
             return Ok(());
         }
-        fs::rename(path, &place).map_err(|error| ImageError::io(format!("store {digest}"), error))
+        fs::rename(path, &place).map_err(|error| ImageError::io(format!("failed to store {digest}"), error))
     }
 
-    /// Links a staged file, which several images of an archive may share, into the store.
+    /// Hard-links a staged file into the store. Several images in an archive may share the file.
     pub(crate) fn take(&self, path: &Path, digest: &Digest) -> Result<(), ImageError> {
         match fs::hard_link(path, self.blob(digest)) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(ImageError::io(format!("store {digest}"), error)),
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(ImageError::io(format!("failed to store {digest}"), error)),
             Ok(()) | Err(_) => Ok(()),
         }
     }
 
-    /// Stores a small piece of content.
+    /// Stores a small blob and returns its digest.
     pub(crate) fn put(&self, bytes: &[u8]) -> Result<Digest, ImageError> {
         let digest = Digest::of(bytes);
         let mut file = self.temp_file()?;
-        file.write_all(bytes).map_err(|error| ImageError::io(format!("store {digest}"), error))?;
+        file.write_all(bytes).map_err(|error| ImageError::io(format!("failed to store {digest}"), error))?;
         self.adopt(file.path(), &digest)?;
         Ok(digest)
     }
 
-    /// Reads a small piece of content and checks it again.
+    /// Reads a small blob and verifies its digest.
     pub(crate) fn get(&self, digest: &Digest, limit: u64) -> Result<Vec<u8>, ImageError> {
-        let failed = |error| ImageError::io(format!("read {digest} from the image store"), error);
+        let failed = |error| ImageError::io(format!("failed to read {digest} from the image store"), error);
         let mut bytes = Vec::new();
         File::open(self.blob(digest)).map_err(failed)?.take(limit + 1).read_to_end(&mut bytes).map_err(failed)?;
         let found = Digest::of(&bytes);
@@ -108,21 +110,22 @@ impl Disk {
         Ok(bytes)
     }
 
-    /// Writes everything of the store through to the disk; one call is cheaper than one for each of thousands of files.
+    /// Syncs the whole file system, which is cheaper than syncing thousands of files individually.
     pub(crate) fn flush(&self) -> Result<(), ImageError> {
-        rustix::fs::syncfs(&self.lock).map_err(|error| ImageError::io("flush the image store", error))
+        rustix::fs::syncfs(&self.lock).map_err(|error| ImageError::io("failed to sync the image store", error))
     }
 
-    /// The same for a few files and folders of the store, with their places in it.
+    /// Syncs the given files and directories, and the store directories that contain them.
     pub(crate) fn flush_each(&self, paths: &[PathBuf]) -> Result<(), ImageError> {
         let places = [self.root.join("layers"), self.root.join("blobs/sha256")];
         let flushed = paths.iter().chain(&places).try_for_each(|path| fresh::flush(path));
-        flushed.map_err(|error| ImageError::io("flush what is new in the image store", error))
+        flushed.map_err(|error| ImageError::io("failed to sync new files in the image store", error))
     }
 
-    /// Replaces the index, or the cache's file: after a crash it is the old one or the new one.
+    /// Atomically replaces the index or cache file. After a crash, the file has either the old or
+    /// the new content.
     pub(crate) fn replace(&self, place: &Path, bytes: &[u8]) -> Result<(), ImageError> {
-        let failed = |error| ImageError::io(format!("write {}", place.display()), error);
+        let failed = |error| ImageError::io(format!("failed to write {}", place.display()), error);
         let mut file = self.temp_file()?;
         file.write_all(bytes).and_then(|()| file.as_file().sync_all()).map_err(failed)?;
         file.persist(place).map_err(|error| failed(error.error))?;
@@ -133,52 +136,55 @@ impl Disk {
         self.root.join("index.json")
     }
 
-    /// What builds remember.
+    /// Returns the path of the build cache file.
     pub(crate) fn cache(&self) -> PathBuf {
         self.root.join("cache.json")
     }
 
-    /// Takes a piece of content out of its place. Its file is gone when dropped.
+    /// Moves a blob out of the store into a temporary file that is deleted when dropped.
     pub(crate) fn take_out(&self, digest: &Digest) -> Option<TempPath> {
         let place = self.temp_file().ok()?.into_temp_path();
         match fs::rename(self.blob(digest), &place) {
             Ok(()) => return Some(place),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => tracing::warn!(%error, %digest, "content that no image needs could not be taken away"),
+            Err(error) => tracing::warn!(%error, %digest, "failed to remove an unused blob"),
         }
         None
     }
 
-    /// Remembers that an image was used now. The time is that of its manifest's file: it survives a restart and costs no write of the index.
+    /// Records that an image was just used. The time is stored as the modification time of its
+    /// manifest file, which survives a restart and avoids rewriting the index.
     pub(crate) fn touch(&self, manifest: &Digest) {
         let touched = File::options().write(true).open(self.blob(manifest)).and_then(|file| file.set_modified(SystemTime::now()));
-        touched.unwrap_or_else(|error| tracing::debug!(%error, %manifest, "the time of an image's last use could not be kept"));
+        touched.unwrap_or_else(|error| tracing::debug!(%error, %manifest, "failed to record when an image was last used"));
     }
 
-    /// When an image was used last, or came here.
+    /// Returns when an image was last used or added.
     pub(crate) fn used(&self, manifest: &Digest) -> SystemTime {
         fs::metadata(self.blob(manifest)).and_then(|file| file.modified()).unwrap_or(SystemTime::UNIX_EPOCH)
     }
 
-    /// Bytes of the file system that are free, and all of them.
+    /// Returns the free and total size of the file system in bytes.
     pub(crate) fn space(&self) -> io::Result<(u64, u64)> {
         let found = rustix::fs::fstatvfs(&self.lock)?;
         Ok((found.f_bavail.saturating_mul(found.f_frsize), found.f_blocks.saturating_mul(found.f_frsize)))
     }
 
-    /// Moves something out of sight; deleting a large layer takes long, moving it does not.
+    /// Moves a path into `trash`. Deleting a large layer is slow, but moving it is fast.
     pub(crate) fn discard(&self, path: &Path, trash: &TempDir) -> Result<(), ImageError> {
-        // A blob and the layer that it unpacks to may have the same name: an uncompressed layer has one digest.
+        // Include the parent directory in the name, because an uncompressed blob and its unpacked
+        // layer have the same digest.
         let name = path.strip_prefix(&self.root).unwrap_or(path).to_string_lossy().replace('/', "-");
         match fs::rename(path, trash.path().join(name)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(ImageError::io(format!("remove {}", path.display()), error)),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(ImageError::io(format!("failed to remove {}", path.display()), error)),
             Ok(()) | Err(_) => Ok(()),
         }
     }
 
-    /// The digests that a folder of the store has entries for; anything else in it is not ours to judge and is left alone.
+    /// Lists the digests in a directory of the store. Entries with other names were not created by
+    /// the store and are ignored.
     pub(crate) fn entries(&self, folder: &str) -> Result<Vec<Digest>, ImageError> {
-        let failed = |error| ImageError::io(format!("list {folder} of the image store"), error);
+        let failed = |error| ImageError::io(format!("failed to list {folder} in the image store"), error);
         let mut found = Vec::new();
         for entry in fs::read_dir(self.root.join(folder)).map_err(failed)? {
             let name = entry.map_err(failed)?.file_name();

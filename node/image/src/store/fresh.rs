@@ -1,5 +1,5 @@
-//! What came into the store since it was last written through to the disk. A few files are written each by itself: a call for all that the disk has to
-//! write also waits for what other programs have written.
+//! Tracks the files that were added to the store since the last sync. A small number of files is
+//! synced individually, because `syncfs` also waits for the writes of other processes.
 
 use std::fs::{self, File};
 use std::io;
@@ -9,15 +9,15 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use super::Disk;
 use crate::error::ImageError;
 
-/// So many files are few.
+/// The maximum number of files that are synced individually.
 const FEW: usize = 64;
 
-/// See the module. None when it may be anything, as after a start.
+/// The paths that have not been synced, or `None` if they are unknown, as after startup.
 #[derive(Debug, Default)]
 pub(super) struct Fresh(Mutex<Option<Vec<PathBuf>>>);
 
 impl Fresh {
-    /// A file, or a folder with all that is in it.
+    /// Adds a file, or a directory with all its contents.
     pub(super) fn add(&self, path: PathBuf) {
         self.lock().iter_mut().for_each(|paths| paths.push(path.clone()));
     }
@@ -26,7 +26,7 @@ impl Fresh {
         *self.lock() = None;
     }
 
-    /// Writes it through.
+    /// Syncs the tracked paths to disk.
     pub(super) fn flush(&self, disk: &Disk) -> Result<(), ImageError> {
         let fresh = self.lock().replace(Vec::new());
         let flushed = match fresh {
@@ -45,7 +45,8 @@ impl Fresh {
     }
 }
 
-/// All files and folders there, unless they are many or cannot be listed.
+/// Lists `paths` recursively. Returns `None` if there are too many entries or they cannot be
+/// listed.
 fn few(mut paths: Vec<PathBuf>) -> Option<Vec<PathBuf>> {
     let mut next = 0;
     while let Some(path) = paths.get(next) {
@@ -59,7 +60,8 @@ fn few(mut paths: Vec<PathBuf>) -> Option<Vec<PathBuf>> {
     Some(paths)
 }
 
-/// Links, pipes and the like are written with their folder.
+/// Lists the files and subdirectories of a directory. Symlinks, FIFOs and the like are synced with
+/// their directory.
 fn inside(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(folder)?.take(FEW + 1) {
@@ -70,7 +72,7 @@ fn inside(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Writes one file or folder through to the disk. One that is gone needs it no more.
+/// Syncs one file or directory. A path that no longer exists is ignored.
 pub(super) fn flush(path: &Path) -> io::Result<()> {
     match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

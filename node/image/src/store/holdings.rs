@@ -1,4 +1,4 @@
-//! What images and the steps of builds take of the disk.
+//! Reports the disk usage of images and the build cache.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use super::{ImageStore, State};
 use crate::holding::{Holding, Holdings};
 
 impl ImageStore {
-    /// The images, of which containers use some.
+    /// Returns the disk usage of images. An image is in use while it is leased.
     #[must_use]
     pub fn holdings(&self) -> Holdings {
         let state = self.inner.state();
@@ -24,7 +24,8 @@ impl ImageStore {
         Holdings { size, unused: size.saturating_sub(used), things }
     }
 
-    /// The layers that builds remember and no image has. Builds that run use some.
+    /// Returns the disk usage of cached layers that belong to no image. A layer is in use while a
+    /// running build uses it.
     #[must_use]
     pub fn cached(&self) -> Holdings {
         let state = self.inner.state();

@@ -1,4 +1,5 @@
-//! The index: which images exist, under which names, and which layers they are made of. Kept in memory, one JSON file on disk.
+//! The index of images, their names and their layers. It is kept in memory and saved as one JSON
+//! file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -11,18 +12,18 @@ use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::image::{Image, ImageConfig};
 
-/// The form of the file that this program writes and reads.
+/// The version of the index file format.
 const VERSION: u32 = 1;
 
-/// All that the store knows.
+/// The metadata of all images in the store.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Index {
     version: u32,
-    /// By the manifest's digest.
+    /// The images, by manifest digest.
     images: BTreeMap<Digest, Record>,
-    /// Full names to manifests' digests.
+    /// The manifest digest for each full image name.
     names: BTreeMap<String, Digest>,
-    /// Unpacked layers, by the name of their folder.
+    /// The unpacked layers, by directory name.
     layers: BTreeMap<Digest, LayerRecord>,
 }
 
@@ -34,9 +35,9 @@ pub(crate) struct Record {
     pub(crate) index: Option<Digest>,
     pub(crate) created: Option<String>,
     pub(crate) config: ImageConfig,
-    /// Lowest first.
+    /// The layers, lowest first.
     pub(crate) layers: Vec<LayerUse>,
-    /// It came from a registry, so it can come again.
+    /// Whether the image came from a registry and can therefore be pulled again.
     #[serde(default)]
     pub(crate) fetched: bool,
 }
@@ -44,23 +45,23 @@ pub(crate) struct Record {
 /// A layer of an image.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct LayerUse {
-    /// The layer as it came, maybe compressed. It is not kept.
+    /// The digest of the original, possibly compressed blob. The blob itself is not kept.
     pub(crate) blob: Digest,
-    /// The folder it was unpacked into.
+    /// The name of the directory that the layer was unpacked into.
     pub(crate) folder: Digest,
 }
 
 /// An unpacked layer.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct LayerRecord {
-    /// Bytes of its files.
+    /// The total size of its files in bytes.
     pub(crate) size: u64,
-    /// Bytes of them that were copied from the layers below.
+    /// The part of `size` that was copied from lower layers.
     #[serde(default)]
     pub(crate) copied: u64,
-    /// It took something from the layers below: it fits on top of these only.
+    /// Whether the layer depends on its lower layers and is only valid on top of them.
     pub(crate) uses_lower: bool,
-    /// Bytes of its tar, when it was made here.
+    /// The size of its tar in bytes if the layer was built locally, or else 0.
     #[serde(default)]
     pub(crate) packed: u64,
 }
@@ -71,20 +72,20 @@ impl Default for Index {
     }
 }
 
-/// Reads the index; a store without one is empty.
+/// Loads the index, or returns an empty one if the file does not exist.
 pub(crate) fn load(disk: &Disk) -> Result<Index, ImageError> {
     let bytes = match std::fs::read(disk.index()) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Index::default()),
-        Err(error) => return Err(ImageError::io("read the image index", error)),
+        Err(error) => return Err(ImageError::io("failed to read the image index", error)),
     };
     let damaged = |reason: String| {
-        let advice = format!("{} is damaged ({reason}): remove it and import or pull the images again", disk.index().display());
-        ImageError::io("read the image index", io::Error::new(io::ErrorKind::InvalidData, advice))
+        let advice = format!("{} is corrupt ({reason}); remove it, then import or pull the images again", disk.index().display());
+        ImageError::io("failed to read the image index", io::Error::new(io::ErrorKind::InvalidData, advice))
     };
     let index: Index = serde_json::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
     if index.version != VERSION {
-        return Err(damaged(format!("it has version {}, this program knows {VERSION}", index.version)));
+        return Err(damaged(format!("it has format version {}, expected {VERSION}", index.version)));
     }
     Ok(index)
 }
@@ -92,7 +93,7 @@ pub(crate) fn load(disk: &Disk) -> Result<Index, ImageError> {
 impl Index {
     /// Writes the index to the disk.
     pub(crate) fn save(&self, disk: &Disk) -> Result<(), ImageError> {
-        let bytes = serde_json::to_vec(self).map_err(|error| ImageError::io("write the image index", io::Error::other(error)))?;
+        let bytes = serde_json::to_vec(self).map_err(|error| ImageError::io("failed to write the image index", io::Error::other(error)))?;
         disk.replace(&disk.index(), &bytes)
     }
 
@@ -104,7 +105,7 @@ impl Index {
         self.layers.get(folder)
     }
 
-    /// The image that a reference means: by digest, by name, by id or a unique beginning of it, in this order.
+    /// Finds an image by digest, name, ID or unique ID prefix, in that order.
     pub(crate) fn find(&self, reference: &str) -> Result<&Record, ImageError> {
         let missing = || ImageError::Missing(reference.chars().take(256).collect());
         if is_digest(reference) {
@@ -113,7 +114,8 @@ impl Index {
         if let Ok(image) = reference.parse::<ImageRef>() {
             let named = |image: &ImageRef| self.names.get(&image.to_string()).and_then(|digest| self.images.get(digest));
             let found = match &image.digest {
-                // An index may have been replaced by another one with the same image in it: the name still has the old one.
+                // The record's index digest may have been replaced by that of another index with
+                // the same image. The name still has the old digest.
                 Some(digest) => self.by_digest(digest).or_else(|| named(&ImageRef { tag: None, ..image.clone() })),
                 None => named(&image),
             };
@@ -136,19 +138,19 @@ impl Index {
         }
         let mut fitting = self.images.values().filter(|record| record.id.hex().starts_with(prefix));
         let Some(first) = fitting.next() else { return Ok(None) };
-        // One configuration under two manifests is one image with two ways here.
+        // Two manifests with the same configuration are the same image, so they are not ambiguous.
         if fitting.any(|other| other.id != first.id) {
             return Err(ImageError::Ambiguous(prefix.to_owned()));
         }
         Ok(Some(first))
     }
 
-    /// Names of an image, sorted.
+    /// Returns the names of an image, sorted.
     pub(crate) fn names_of(&self, digest: &Digest) -> Vec<String> {
         self.names.iter().filter(|(_, named)| *named == digest).map(|(name, _)| name.clone()).collect()
     }
 
-    /// What the store tells about an image.
+    /// Converts a record to the public [`Image`] type.
     pub(crate) fn image(&self, record: &Record, disk: &Disk) -> Image {
         let size = record.layers.iter().filter_map(|layer| self.layers.get(&layer.folder)).map(|layer| layer.size).sum();
         Image {
@@ -163,7 +165,7 @@ impl Index {
         }
     }
 
-    /// Adds an image; its names leave the images that had them.
+    /// Adds an image. Any of its names that belong to other images are moved to it.
     pub(crate) fn add(&mut self, mut record: Record, names: &[String], layers: &[(Digest, LayerRecord)]) {
         self.layers.extend(layers.iter().cloned());
         for name in names {
@@ -176,45 +178,47 @@ impl Index {
         self.images.insert(record.digest.clone(), record);
     }
 
-    /// Takes a name away; tells whether an image had it.
+    /// Removes a name. Returns whether it existed.
     pub(crate) fn unname(&mut self, name: &str) -> bool {
         self.names.remove(name).is_some()
     }
 
-    /// Forgets an image and its names.
+    /// Removes an image and its names.
     pub(crate) fn forget(&mut self, digest: &Digest) {
         self.images.remove(digest);
         self.names.retain(|_, named| named != digest);
     }
 
-    /// Forgets layers that no image uses.
+    /// Removes and returns the layers that no image uses.
     pub(crate) fn forget_layers(&mut self) -> Vec<(Digest, LayerRecord)> {
         let used: BTreeSet<_> = self.images.values().flat_map(|record| record.layers.iter().map(|layer| layer.folder.clone())).collect();
         self.layers.extract_if(.., |folder, _| !used.contains(folder)).collect()
     }
 
-    /// Bytes of all layers.
+    /// Returns the total size of all layers in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.layers.values().map(|layer| layer.size).sum()
     }
 
-    /// Content that is kept of images beside their unpacked layers: configurations and manifests.
+    /// Returns the blobs that images need in addition to their unpacked layers: configurations and
+    /// manifests.
     pub(crate) fn blobs(&self) -> BTreeSet<Digest> {
         self.images.values().flat_map(|record| [record.id.clone(), record.digest.clone()]).collect()
     }
 
-    /// An image that has this layer.
+    /// Returns an image that contains this layer.
     pub(crate) fn with_layer(&self, folder: &Digest) -> Option<&Record> {
         self.images.values().find(|record| record.layers.iter().any(|layer| layer.folder == *folder))
     }
 
-    /// Whether a tag names an image: a digest alone is no name that anybody gave.
+    /// Returns whether an image has a tag. Digest references do not count.
     pub(crate) fn is_tagged(&self, digest: &Digest) -> bool {
         self.names.iter().any(|(name, named)| named == digest && !name.contains('@'))
     }
 }
 
-/// The folders of layers for overlayfs, lowest first. It refuses one folder twice; the upper one alone gives the same view.
+/// Returns the layer directories for overlayfs, lowest first. overlayfs rejects duplicates, and
+/// keeping only the uppermost occurrence gives the same result.
 fn stack(layers: &[LayerUse]) -> Vec<&Digest> {
     let mut seen = BTreeSet::new();
     let mut stack: Vec<_> = layers.iter().rev().map(|layer| &layer.folder).filter(|folder| seen.insert(*folder)).collect();

@@ -1,4 +1,5 @@
-//! Registries outside, for who fetches from them in the name of others: nothing of it becomes an image here.
+//! Access to external registries for callers that fetch content on behalf of others. These methods
+//! do not create local images.
 
 use std::sync::Arc;
 
@@ -13,31 +14,33 @@ use crate::manifest;
 use crate::pull::{self, Credentials, Logins, Survey};
 
 impl ImageStore {
-    /// Names who is asked for a login when a registry wants one and the call has none. Only the first one counts.
+    /// Sets the provider of stored credentials, which is used when a registry requires a login and
+    /// the caller passed none. Only the first call has an effect.
     pub fn set_logins(&self, logins: Logins) {
         let _ = self.inner.logins.set(logins);
     }
 
-    /// The manifest of an image that is named by its digest, byte for byte.
+    /// Fetches the raw manifest of an image that is referenced by digest.
     ///
     /// # Errors
-    /// Why its registry does not give it.
+    /// Fails if the registry does not return the manifest.
     pub async fn describe(&self, image: &ImageRef) -> Result<Vec<u8>, ImageError> {
         pull::describe(&self.inner, image).await
     }
 
-    /// What a pull would find, without its layers.
+    /// Fetches the manifest and configuration that a pull would use, without the layers.
     ///
     /// # Errors
-    /// Why neither the cluster nor its registry says it.
+    /// Fails if neither the cluster nor the image's registry returns them.
     pub async fn survey(&self, image: &ImageRef, credentials: Option<Credentials>) -> Result<Survey, ImageError> {
         pull::survey(&self.inner, image, credentials).await
     }
 
-    /// A layer or configuration of an image, or with `is_manifest` a manifest, as its registry sends it. Whoever takes it checks it.
+    /// Streams a layer or configuration, or a manifest if `is_manifest` is set, from the image's
+    /// registry. The caller must verify the digest.
     ///
     /// # Errors
-    /// Why the registry does not give it.
+    /// Fails if the registry does not return the content.
     pub async fn content(
         &self,
         image: ImageRef,
@@ -52,10 +55,11 @@ impl ImageStore {
         Ok(pull::layer(&self.inner, image, &digest).await?.boxed())
     }
 
-    /// The platforms of an image that is named by its digest; empty when it names none.
+    /// Returns the platforms of an image that is referenced by digest, or an empty list if it
+    /// specifies none.
     ///
     /// # Errors
-    /// Why neither this host, the cluster nor the image's registry describes it.
+    /// Fails if the image cannot be found on this host, in the cluster or in its registry.
     pub async fn platforms(&self, image: &ImageRef) -> Result<Vec<Platform>, ImageError> {
         let here = image.digest.as_deref().and_then(|digest| self.resolve(digest)).filter(|found| found.index != image.digest);
         if let Some(found) = here {
@@ -66,35 +70,37 @@ impl ImageStore {
         if let Some(config) = survey.config
             && let Err(error) = blocking(move || inner.share(&config)).await
         {
-            tracing::debug!(%error, %image, "the image's configuration was not kept and will be fetched again");
+            tracing::debug!(%error, %image, "failed to cache the image's configuration; it will be fetched again");
         }
         Ok(platforms)
     }
 
-    /// Tries a login.
+    /// Checks credentials against a registry.
     ///
     /// # Errors
-    /// Why it fails.
+    /// Fails if the registry is unreachable or rejects the credentials.
     pub async fn enter(&self, registry: &str, credentials: Credentials) -> Result<(), ImageError> {
         pull::enter(&self.inner, registry, credentials, false).await.map(drop)
     }
 
-    /// Tries a login that is about to be stored. If a verified registry names a token server that is not trusted yet, the password is sent
-    /// there and its `host[:port]` is returned, to be shown to the user and stored with the login.
+    /// Checks credentials that are about to be stored. If a registry with a verified certificate
+    /// names a token server that is not trusted yet, the password is sent there and the server's
+    /// `host[:port]` is returned, to be shown to the user and stored with the credentials.
     ///
     /// # Errors
-    /// Why it fails.
+    /// Fails if the registry is unreachable or rejects the credentials.
     pub async fn log_in(&self, registry: &str, credentials: Credentials) -> Result<Option<String>, ImageError> {
         pull::enter(&self.inner, registry, credentials, true).await
     }
 }
 
 impl Inner {
-    /// Hands fetched content to this host's registry, so that no node fetches it again. Blocks.
+    /// Passes fetched content to this host's registry, so that no node has to fetch it again. This
+    /// function blocks.
     fn share(&self, content: &[u8]) -> Result<(), ImageError> {
         let Some(heir) = self.heir.get() else { return Ok(()) };
         let file = self.disk.temp_file()?;
-        std::fs::write(file.path(), content).map_err(|error| ImageError::io("write a temporary file in the image store", error))?;
+        std::fs::write(file.path(), content).map_err(|error| ImageError::io("failed to write a temporary file in the image store", error))?;
         heir(Digest::of(content).as_str(), file.path());
         Ok(())
     }

@@ -1,5 +1,8 @@
-//! Parts of an image as registries keep them, for who shares the images of this host with others. Layers are unpacked here: one that was made here can
-//! be packed again, byte for byte. One that came packed goes to an heir when it is unpacked, or can come again from where it was.
+//! Provides images as registry blobs, so that this host can share them.
+//!
+//! The store keeps layers unpacked. The tar of a locally built layer can be recreated byte for
+//! byte. A pulled or imported layer blob is passed to a [`LayerSink`] after unpacking, or can be
+//! fetched again from its registry.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -18,10 +21,11 @@ use crate::layer;
 use crate::limits::{CONFIG_BYTES, MANIFEST_BYTES};
 use crate::pull::{self, Outgoing, Pushed};
 
-/// Takes over packed layers that the store needs no longer: their digest, and a file that is deleted if it is still there afterwards.
+/// A callback that receives the layer blobs that the store no longer needs, as a digest and a file.
+/// The file is deleted afterwards unless the callback moves it.
 pub type Heir = Box<dyn Fn(&str, &Path) + Send + Sync>;
 
-/// A part of an image that is here, or can be made of what is here.
+/// A blob that is stored locally or can be recreated from an unpacked layer.
 #[derive(Debug)]
 pub struct Part(Kind);
 
@@ -32,10 +36,10 @@ enum Kind {
 }
 
 impl Part {
-    /// Writes its bytes. Blocks.
+    /// Writes the blob's content. This function blocks.
     ///
     /// # Errors
-    /// When the disk or `into` fails.
+    /// Fails if reading from disk or writing to `into` fails.
     pub fn write(&self, mut into: impl Write) -> io::Result<()> {
         match &self.0 {
             Kind::Content(file) => io::copy(&mut std::fs::File::open(file)?, &mut into).map(drop),
@@ -45,30 +49,32 @@ impl Part {
 }
 
 impl ImageStore {
-    /// Names the registry of this host's cluster, `host:port` in plain, which is asked before all others from now on. Whoever calls this holds that port:
-    /// somebody else there could give this host his images.
+    /// Sets the plain HTTP address (`host:port`) of the cluster registry on this host, which is
+    /// then tried before all other registries. The caller must own that port, because any other
+    /// process listening there could supply its own images.
     pub fn set_own_registry(&self, address: String) {
         let _ = self.inner.own_registry.set(address);
     }
 
-    /// Names who gets packed layers. Only the first one counts.
+    /// Sets the callback that receives layer blobs. Only the first call has an effect.
     pub fn set_heir(&self, heir: Heir) {
         let _ = self.inner.heir.set(heir);
     }
 
-    /// The manifest of an image that is here, as it came or was made.
+    /// Returns the raw manifest of a local image.
     ///
     /// # Errors
-    /// When it is not here, or the disk fails.
+    /// Fails if the image is missing, or on a disk error.
     pub fn manifest(&self, reference: &str) -> Result<Vec<u8>, ImageError> {
         let digest = self.inner.state().index.find(reference)?.digest.clone();
         self.inner.disk.get(&digest, MANIFEST_BYTES)
     }
 
-    /// What an image says of itself, and the bytes of the files of each layer, the lowest first.
+    /// Returns the raw configuration of a local image and the unpacked size of each layer, lowest
+    /// first.
     ///
     /// # Errors
-    /// When it is not here, or the disk fails.
+    /// Fails if the image is missing, or on a disk error.
     pub fn configuration(&self, reference: &str) -> Result<(Vec<u8>, Vec<u64>), ImageError> {
         let (id, layers) = {
             let state = self.inner.state();
@@ -79,24 +85,26 @@ impl ImageStore {
         Ok((self.inner.disk.get(&id, CONFIG_BYTES)?, layers))
     }
 
-    /// Gives an image that is here one more name, which leaves the image that had it.
+    /// Adds a name to a local image, moving it from any image that had it before.
     ///
     /// # Errors
-    /// When it is not here, or the disk fails.
+    /// Fails if the image is missing, or on a disk error.
     pub async fn tag(&self, reference: &str, name: &ImageRef) -> Result<Image, ImageError> {
         let (inner, reference, name) = (Arc::clone(&self.inner), reference.to_owned(), name.to_string());
         blocking(move || inner.tag(&reference, name)).await
     }
 
-    /// Sends an image that is here to an external registry. Returns the manifest's digest and size there.
+    /// Pushes a local image to an external registry. Returns the digest and size of the pushed
+    /// manifest.
     ///
     /// # Errors
-    /// Why the registry does not take it.
+    /// Fails if the registry is unreachable or rejects the image.
     pub async fn push(&self, image: &ImageRef, credentials: Option<(String, String)>, outgoing: Outgoing) -> Result<Pushed, ImageError> {
         pull::push(&self.inner, image, credentials, outgoing).await
     }
 
-    /// A part of an image that is here: its manifest, its configuration, or a layer that was made here. The image has to be held meanwhile.
+    /// Returns the manifest, the configuration or a locally built layer of an image. The caller
+    /// must hold a lease on the image while it uses the blob.
     #[must_use]
     pub fn part(&self, reference: &str, digest: &str) -> Option<Part> {
         let state = self.inner.state();
@@ -110,7 +118,7 @@ impl ImageStore {
         was_made_here.then(|| Part(Kind::Layer { folder: folder(place), below: (0..place).map(folder).collect() }))
     }
 
-    /// The images that were made or imported here, and have a name: no registry has them.
+    /// Returns the named images that were built or imported on this host rather than pulled.
     #[must_use]
     pub fn own(&self) -> Vec<Image> {
         let state = self.inner.state();
@@ -118,10 +126,10 @@ impl ImageStore {
         own.filter(|image| !image.names.is_empty()).collect()
     }
 
-    /// A layer as it came from a registry, from there again.
+    /// Fetches a layer blob again from the registry that it was pulled from.
     ///
     /// # Errors
-    /// When no image that came from a registry has it, or the registry does not give it.
+    /// Fails if no pulled image contains the layer, or the registry does not return it.
     pub async fn fetch_again(&self, digest: &str) -> Result<impl Stream<Item = Result<Bytes, ImageError>> + Send + use<>, ImageError> {
         let digest = Digest::parse(digest).map_err(|_| ImageError::Missing(digest.to_owned()))?;
         let image = self.inner.origin(&digest).ok_or_else(|| ImageError::Missing(digest.to_string()))?;
@@ -142,7 +150,7 @@ impl Inner {
         Ok(image)
     }
 
-    /// An image with this layer that has a registry.
+    /// Returns the reference of a pulled image that contains this layer.
     fn origin(&self, digest: &Digest) -> Option<ImageRef> {
         let state = self.state();
         let has = state.index.records().filter(|record| record.fetched && record.layers.iter().any(|layer| layer.blob == *digest));

@@ -1,4 +1,4 @@
-//! Removes images, and sweeps away what no image needs.
+//! Removes images and deletes unreferenced blobs and layers.
 
 use std::path::PathBuf;
 
@@ -10,14 +10,14 @@ use super::{Inner, State};
 use crate::digest::Digest;
 use crate::error::ImageError;
 
-/// What a removal took away.
+/// The result of a removal.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Removed {
-    /// Names that mean nothing now.
+    /// The names that were removed.
     pub names: Vec<String>,
-    /// Digests of the manifests of images that are gone; empty when the image has other names.
+    /// The manifest digests of the removed images. Empty if only a name was removed.
     pub digests: Vec<String>,
-    /// Bytes of the layers that went with them.
+    /// The size of the removed layers in bytes.
     pub freed: u64,
 }
 
@@ -26,17 +26,18 @@ pub(super) fn remove(inner: &Inner, reference: &str) -> Result<Removed, ImageErr
     change(inner, |state| take(state, reference))
 }
 
-/// Removes a name alone.
+/// Removes a name but keeps the image.
 pub(super) fn untag(inner: &Inner, name: String) -> Result<Removed, ImageError> {
     change(inner, |state| Ok(Removed { names: state.index.unname(&name).then_some(name).into_iter().collect(), ..Removed::default() }))
 }
 
-/// Removes what builds have made that no image has.
+/// Removes build cache entries whose layers belong to no image.
 pub(super) fn forget_steps(inner: &Inner, stays: impl Fn(&str) -> bool) -> Result<Removed, ImageError> {
     change(inner, |state| Ok(Removed { freed: state.cache.clear(&state.index, stays), ..Removed::default() }))
 }
 
-/// Removes what no container uses: images without a tag, or all, and what builds have made that no image has.
+/// Removes unused images (only untagged ones, unless `all` is set) and build cache entries whose
+/// layers belong to no image.
 pub(super) fn prune(inner: &Inner, all: bool) -> Result<Removed, ImageError> {
     change(inner, |state| {
         let unused = state.index.records().map(|record| record.digest.clone()).filter(|digest| !state.holds.contains_key(digest));
@@ -47,7 +48,8 @@ pub(super) fn prune(inner: &Inner, all: bool) -> Result<Removed, ImageError> {
     })
 }
 
-/// Changes the index, keeps the cache below its cap, and sweeps away what nobody needs after that.
+/// Applies a change to the index, trims the build cache to its limit, and deletes any content that
+/// is no longer referenced.
 pub(super) fn change(inner: &Inner, change: impl FnOnce(&mut State) -> Result<Removed, ImageError>) -> Result<Removed, ImageError> {
     let building = inner.building();
     let before = inner.state().index.clone();
@@ -61,10 +63,12 @@ pub(super) fn change(inner: &Inner, change: impl FnOnce(&mut State) -> Result<Re
     if removed == Removed::default() {
         return inner.save_cache().map(|()| removed);
     }
-    // Out of sight first, so that nobody begins to use it; back again when the disk does not take it.
+    // The in-memory index was updated first, so that nothing starts to use a removed image. It is
+    // restored if saving fails.
     let trash = match inner.save(&after) {
         Ok(()) => Some(discard(inner)?),
-        // No room even for the index: the content goes first then. Should we end here, an image without its layers is forgotten later.
+        // There is no space even for the index, so delete the content first. After a crash here,
+        // the next sweep removes any image whose layers are missing.
         Err(error) if error.is_full() => {
             discard(inner).and_then(delete)?;
             inner.save(&after)?;
@@ -96,7 +100,7 @@ fn take(state: &mut State, reference: &str) -> Result<Removed, ImageError> {
     Ok(forget(state, &[digest]))
 }
 
-/// Forgets images that nobody uses, and the layers that were theirs alone.
+/// Removes unused images from the index, along with the layers that no other image uses.
 pub(super) fn forget(state: &mut State, going: &[Digest]) -> Removed {
     let names = going.iter().flat_map(|digest| state.index.names_of(digest)).collect();
     going.iter().for_each(|digest| state.index.forget(digest));
@@ -106,17 +110,18 @@ pub(super) fn forget(state: &mut State, going: &[Digest]) -> Removed {
 }
 
 impl Inner {
-    /// Writes the index, after all that it names.
+    /// Syncs the content that the index references, then writes the index.
     pub(super) fn save(&self, index: &Index) -> Result<(), ImageError> {
         self.fresh.flush(&self.disk).and_then(|()| index.save(&self.disk))
     }
 
-    /// Deletes content and layers that no image refers to and no pull is working on, and forgets images whose layers are lost.
+    /// Deletes the blobs and layers that no image or running pull references, and removes images
+    /// whose layers are missing.
     pub(crate) fn sweep(&self) -> Result<(), ImageError> {
         let building = self.building();
         let lost = lost(self, &self.state());
         if !lost.is_empty() {
-            tracing::warn!(images = ?lost, "layers of these images are gone from the store: they must be imported or pulled again");
+            tracing::warn!(images = ?lost, "layers of these images are missing from the store; import or pull the images again");
             let mut index = self.state().index.clone();
             lost.iter().for_each(|digest| index.forget(digest));
             let _ = index.forget_layers();
@@ -135,7 +140,8 @@ fn lost(inner: &Inner, state: &State) -> Vec<Digest> {
     records.map(|record| record.digest.clone()).collect()
 }
 
-/// Puts what nobody needs out of the way. To delete it may take minutes, which nobody else is to wait for.
+/// Moves unreferenced content into a trash directory. Deleting it can take minutes, so that is done
+/// after the locks are released.
 fn discard(inner: &Inner) -> Result<TempDir, ImageError> {
     let trash = inner.disk.temp_dir()?;
     let state = inner.state();
@@ -146,7 +152,7 @@ fn discard(inner: &Inner) -> Result<TempDir, ImageError> {
 }
 
 fn delete(trash: TempDir) -> Result<(), ImageError> {
-    trash.close().map_err(|error| ImageError::io("delete what no image needs", error))
+    trash.close().map_err(|error| ImageError::io("failed to delete unused image data", error))
 }
 
 fn unused(inner: &Inner, state: &State) -> Result<Vec<PathBuf>, ImageError> {

@@ -1,23 +1,25 @@
-//! Keeps the disk from running full of images that nobody uses.
+//! Garbage-collects unused images when the disk is nearly full.
 //!
-//! What builds remember goes first. Each release stays on each host until then, so that a step back needs no download. What goes first was unused for longest. What was
-//! imported stays: no registry could give it back.
+//! Until then, old images are kept so that a rollback needs no download. The build cache is evicted
+//! first, then the least recently used images. Imported images are never removed, because they
+//! cannot be pulled again.
 
 use super::reclaim::{self, Removed};
 use super::{Inner, State};
 use crate::digest::Digest;
 use crate::error::ImageError;
 
-/// Free part of the disk that is aimed at, and what is enough on a large one.
+/// The free space target is the disk size divided by this number, up to [`MAX_RESERVE_BYTES`].
 const RESERVE: u64 = 10;
 const ENOUGH: u64 = 10 << 30;
 
 impl Inner {
-    /// Removes unused images until so many bytes are free beside a reserve, or none is left that could go.
+    /// Removes unused data until `bytes` are free in addition to the reserve, or nothing more can
+    /// be removed.
     pub(crate) fn make_room(&self, bytes: u64) -> Result<Removed, ImageError> {
         let mut all = Removed::default();
         loop {
-            let (free, size) = self.disk.space().map_err(|error| ImageError::io("look how full the disk is", error))?;
+            let (free, size) = self.disk.space().map_err(|error| ImageError::io("failed to check free disk space", error))?;
             let missing = bytes.saturating_add((size / RESERVE).min(ENOUGH)).saturating_sub(free);
             if missing == 0 {
                 return Ok(all);
@@ -30,7 +32,7 @@ impl Inner {
             if removed == Removed::default() {
                 return Ok(all);
             }
-            tracing::info!(images = ?removed.names, freed = removed.freed, "the disk is nearly full, so something unused was removed");
+            tracing::info!(images = ?removed.names, freed = removed.freed, "removed unused image data because the disk is nearly full");
             all.names.extend(removed.names);
             all.digests.extend(removed.digests);
             all.freed += removed.freed;
@@ -38,7 +40,7 @@ impl Inner {
     }
 }
 
-/// The image that was unused for longest, of those that can come again.
+/// Returns the least recently used image that is not in use and can be pulled again.
 fn oldest(inner: &Inner, state: &State) -> Option<Digest> {
     let unused = state.index.records().filter(|record| record.fetched && !state.holds.contains_key(&record.digest));
     unused.min_by_key(|record| inner.disk.used(&record.digest)).map(|record| record.digest.clone())

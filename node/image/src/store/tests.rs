@@ -1,4 +1,4 @@
-//! Tests of the store: what survives, what is shared, what is swept away.
+//! Tests for the store's persistence, layer sharing and cleanup.
 
 use std::fs;
 use std::io::Cursor;
@@ -124,7 +124,7 @@ async fn a_clean_up_takes_what_nobody_uses() {
     let old = import(&store, "web", &[layer("base"), layer("old")]).await;
     import(&store, "web", &[layer("base"), layer("new")]).await;
     let (_, used) = store.ensure(&old.id).await.unwrap();
-    assert_eq!(store.prune(false).await.unwrap(), Removed::default(), "a container uses the one without a tag");
+    assert_eq!(store.prune(false).await.unwrap(), Removed::default(), "a container uses the untagged image");
     drop(used);
     let removed = store.prune(false).await.unwrap();
     assert_eq!((removed.digests, removed.freed), (vec![old.digest], 3));
@@ -184,7 +184,7 @@ async fn a_damaged_index_is_an_error_that_says_what_to_do() {
     }
 }
 
-/// A layer that takes something from below is not reused on top of other layers.
+/// A layer that depends on its lower layers is not reused on top of different ones.
 #[tokio::test]
 async fn a_layer_that_depends_on_those_below_is_unpacked_for_each() {
     let (_dir, store) = open();
@@ -203,8 +203,8 @@ async fn a_layer_that_depends_on_those_below_is_unpacked_for_each() {
 async fn a_layer_that_comes_twice_is_stacked_once() {
     let (_dir, store) = open();
     let image = import(&store, "web", &[layer("a"), layer("b"), layer("a")]).await;
-    assert_eq!(image.layers.len(), 2, "overlayfs refuses the same folder twice");
-    assert_eq!(fs::read_to_string(image.layers[1].join("etc/motd")).unwrap(), "a", "the upper one counts");
+    assert_eq!(image.layers.len(), 2, "overlayfs rejects duplicate directories");
+    assert_eq!(fs::read_to_string(image.layers[1].join("etc/motd")).unwrap(), "a", "the uppermost occurrence is kept");
 }
 
 #[tokio::test]
@@ -218,7 +218,7 @@ async fn concurrent_imports_of_images_that_share_layers_all_succeed() {
     assert_eq!((images.len(), store.list().len(), count(&store, "layers")), (6, 6, 7));
 }
 
-/// The stack that the store gives is one that the kernel takes, and shows what the image says.
+/// The kernel can mount the store's layer directories, and the result has the image's content.
 #[tokio::test]
 async fn overlayfs_shows_the_image() {
     let (dir, store) = open();
@@ -271,10 +271,10 @@ async fn an_image_can_be_removed_from_a_full_disk() {
     assert_eq!((store.list(), count(&store, "layers"), count(&store, "blobs/sha256")), (vec![], 0, 0));
 }
 
-/// Where the process that is to be killed finds its store.
+/// The environment variable that passes the store directory to the child process.
 const CRASH: &str = "CLUSTER_IMAGE_CRASH_TEST";
 
-/// An archive of three layers with many files, all of them saying `number`.
+/// Creates an archive of three layers with many files that all contain `number`.
 fn many_files(number: u32) -> Vec<u8> {
     let layer = |part: u32| {
         let file = |tar: Tar, name| tar.file(&format!("{part}-{name}"), format!("{number}"));
@@ -283,7 +283,7 @@ fn many_files(number: u32) -> Vec<u8> {
     docker_archive("web", &[layer(0), layer(1), layer(2)])
 }
 
-/// Imports and removes until it is killed.
+/// Imports and removes images until the process is killed.
 fn import_until_killed(dir: &Path) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let store = ImageStore::open(dir).unwrap();
@@ -295,7 +295,7 @@ fn import_until_killed(dir: &Path) {
     }
 }
 
-/// Changes with each version of the index.
+/// Returns a value that changes each time the index is written.
 fn stamp(root: &Path) -> Option<(u64, i64)> {
     let found = fs::metadata(root.join("index.json")).ok()?;
     Some((found.ino(), found.mtime_nsec()))
@@ -316,10 +316,10 @@ fn a_store_that_was_killed_at_any_moment_has_whole_images_only() {
         command.args(["store::tests::a_store_that_was_killed_at_any_moment_has_whole_images_only", "--exact"]).env(CRASH, &root);
         let mut child = command.stdout(std::process::Stdio::null()).spawn().unwrap();
         while stamp(&root) == before {
-            assert_eq!(child.try_wait().unwrap(), None, "the importing process ended by itself");
+            assert_eq!(child.try_wait().unwrap(), None, "the importing process exited unexpectedly");
             std::thread::park_timeout(std::time::Duration::from_millis(1));
         }
-        // From here on the moment is random: that is what is tested.
+        // Kill the process after a random delay, to test a crash at an arbitrary point.
         let wait = u64::from(seed.wrapping_mul(2_654_435_761).wrapping_add(round.wrapping_mul(40_503)) % 150);
         std::thread::park_timeout(std::time::Duration::from_millis(wait));
         child.kill().unwrap();
@@ -335,5 +335,5 @@ fn a_store_that_was_killed_at_any_moment_has_whole_images_only() {
         let used: std::collections::BTreeSet<_> = store.list().into_iter().flat_map(|image| image.layers).collect();
         assert_eq!(count(&store, "layers"), used.len(), "seed {seed}, round {round}");
     }
-    assert!(seen >= 15, "each round must find an image, or it has shown nothing");
+    assert!(seen >= 15, "each round must find an image, or the test proves nothing");
 }

@@ -1,4 +1,4 @@
-//! Puts the entries of a layer into its folder, one after the other.
+//! Extracts the entries of a layer into its directory, in order.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -21,38 +21,39 @@ use super::pax::Extensions;
 use super::{Refusal, broken};
 use crate::limits::RATIO;
 
-/// In files of at least this size, runs of zeros become holes. `useradd` with a large id leaves such files.
+/// In files of at least this size, runs of zeros become holes. `useradd` with a large UID creates
+/// such files.
 const SPARSE_FROM: u64 = 8 << 20;
-/// The unit in which files are copied and checked for zeros.
+/// The size of the chunks in which files are copied and checked for zeros.
 const CHUNK: usize = 64 << 10;
-/// The bytes that each entry counts as written, so that a flood of empty files is limited too.
+/// The number of bytes charged for each entry, so that the number of empty files is limited too.
 const ENTRY_COST: u64 = 512;
 
-/// The layer being unpacked.
+/// The state of a layer that is being unpacked.
 pub(super) struct Unpacker {
     pub(super) jail: Jail,
     pub(super) lowers: Lowers,
-    /// Times of folders are set at the end: making entries changes them.
+    /// Directory timestamps, which are set at the end because creating entries changes them.
     pub(super) folder_times: Vec<(PathBuf, i64)>,
     room: Room,
     pub(super) done: Done,
 }
 
-/// The bytes that a layer may still use. The length of its stream is no measure: it contains neither the holes of a sparse file nor the
-/// copy of a lower layer's file.
+/// The number of bytes that a layer may still use. Limiting the stream length is not enough,
+/// because the stream contains neither the holes of sparse files nor copies of lower-layer files.
 pub(super) struct Room {
-    /// The sizes of its files, including holes.
+    /// The budget for file sizes, including holes.
     pub(super) apparent: u64,
-    /// The bytes written to the disk.
+    /// The budget for bytes written to disk.
     pub(super) written: u64,
-    /// The bytes copied from the layers below.
+    /// The budget for bytes copied from lower layers.
     pub(super) copies: u64,
 }
 
 impl Room {
     fn announce(&mut self, bytes: u64, raw: &[u8]) -> Result<(), Refusal> {
         let left = self.apparent.checked_sub(bytes);
-        self.apparent = left.ok_or_else(|| Refusal::Hostile(format!("it unpacks to more than is accepted, at {}", shown(raw))))?;
+        self.apparent = left.ok_or_else(|| Refusal::Hostile(format!("it exceeds the layer size limit at {}", shown(raw))))?;
         Ok(())
     }
 
@@ -65,12 +66,12 @@ impl Room {
     fn copy(&mut self, bytes: u64, raw: &[u8]) -> Result<(), Refusal> {
         let left = self.copies.checked_sub(bytes);
         self.copies =
-            left.ok_or_else(|| Refusal::Hostile(format!("its hard link to {} copies too much of the layers below", shown(raw))))?;
+            left.ok_or_else(|| Refusal::Hostile(format!("its hard link to {} copies too much data from lower layers", shown(raw))))?;
         Ok(())
     }
 }
 
-/// What came of a layer.
+/// Statistics about an unpacked layer.
 #[derive(Default)]
 pub(super) struct Done {
     pub(super) size: u64,
@@ -79,7 +80,7 @@ pub(super) struct Done {
     pub(super) skipped: BTreeMap<&'static str, u64>,
 }
 
-/// An entry's name as bytes, for messages, and its checked form.
+/// An entry's raw name (for messages), validated name and extension headers.
 struct At<'a> {
     raw: &'a [u8],
     name: &'a Name,
@@ -88,13 +89,13 @@ struct At<'a> {
 
 impl Unpacker {
     pub(super) fn new(into: &Path, lowers: &[PathBuf], room: Room) -> Result<Self, Refusal> {
-        let disk = |error| Refusal::Disk(format!("open layer folder {}", into.display()), error);
+        let disk = |error| Refusal::Disk(format!("failed to open layer directory {}", into.display()), error);
         let jail = Jail::open(into).map_err(disk)?;
         let lowers = Lowers::open(lowers).map_err(disk)?;
         Ok(Self { jail, lowers, folder_times: Vec::new(), room, done: Done::default() })
     }
 
-    /// Puts one entry in its place.
+    /// Extracts one entry.
     pub(super) fn add<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>, extensions: &Extensions) -> Result<(), Refusal> {
         let raw = extensions.path(entry.header());
         check_agreement(entry, extensions, &raw)?;
@@ -111,7 +112,7 @@ impl Unpacker {
         }
     }
 
-    /// Sets the times of the folders, deepest last made first.
+    /// Sets the directory timestamps, in reverse order of creation, and returns the statistics.
     pub(super) fn finish(mut self) -> Result<Done, Refusal> {
         for (path, mtime) in std::mem::take(&mut self.folder_times).iter().rev() {
             let set = |jail: &mut Jail| Ok(rustix::fs::futimens(&*jail.folder(path)?, &jail::times(*mtime))?);
@@ -125,7 +126,7 @@ impl Unpacker {
             return global_header(entry);
         }
         if entry.header().entry_type() != EntryType::Directory {
-            return Err(Refusal::Hostile(format!("the root folder {} is not a folder", shown(raw))));
+            return Err(Refusal::Hostile(format!("the root entry {} is not a directory", shown(raw))));
         }
         let dress = dress(entry.header(), extensions, raw)?;
         let root = self.jail.folder(Path::new("")).map_err(|error| at_disk(raw, error))?;
@@ -134,7 +135,7 @@ impl Unpacker {
     }
 
     fn entry<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>, at: &At<'_>) -> Result<(), Refusal> {
-        // Archives older than ustar mark a folder by its name only.
+        // Archives older than ustar mark a directory only by a trailing slash.
         let old_folder = entry.header().as_ustar().is_none() && entry.header().as_gnu().is_none() && at.raw.ends_with(b"/");
         match entry.header().entry_type() {
             EntryType::Directory => self.make_folder(entry, at),
@@ -146,13 +147,14 @@ impl Unpacker {
             EntryType::Char => self.skip("character device", at),
             EntryType::Block => self.skip("block device", at),
             EntryType::XGlobalHeader => global_header(entry),
-            other => Err(Refusal::Hostile(format!("{} is of the unknown type {:?}", shown(at.raw), char::from(other.as_byte())))),
+            other => Err(Refusal::Hostile(format!("{} has the unknown type {:?}", shown(at.raw), char::from(other.as_byte())))),
         }
     }
 
-    /// A container gets a `/dev` of its own; a device of an image would be a door to the host's.
+    /// Skips a device node, which could give access to the host's devices. Containers get their own
+    /// `/dev`.
     fn skip(&mut self, kind: &'static str, at: &At<'_>) -> Result<(), Refusal> {
-        tracing::debug!(entry = %shown(at.raw), kind, "left out of the layer: images bring no devices");
+        tracing::debug!(entry = %shown(at.raw), kind, "skipped a device node in the layer");
         *self.done.skipped.entry(kind).or_default() += 1;
         Ok(())
     }
@@ -190,7 +192,8 @@ impl Unpacker {
         jail::dress_open(&file, &dress).map_err(|error| at_disk(at.raw, error))
     }
 
-    /// The target is kept as it is: only a container, inside its own root, ever follows it.
+    /// Creates a symlink. The target is stored unchanged, because it is only ever followed inside a
+    /// container's root.
     fn make_symlink<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>, at: &At<'_>) -> Result<(), Refusal> {
         let dress = dress(entry.header(), at.extensions, at.raw)?;
         let target = target(entry.header(), at.extensions, at.raw)?;
@@ -210,9 +213,9 @@ impl Unpacker {
 
     fn make_link<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>, at: &At<'_>) -> Result<(), Refusal> {
         let target = target(entry.header(), at.extensions, at.raw)?;
-        let hostile = |reason: String| Refusal::Hostile(format!("the hard link {}: {reason}", shown(at.raw)));
+        let hostile = |reason: String| Refusal::Hostile(format!("invalid hard link {}: {reason}", shown(at.raw)));
         let Some(source) = name::split(&target).map_err(hostile)? else {
-            return Err(hostile("its target is the root folder".to_owned()));
+            return Err(hostile("its target is the root directory".to_owned()));
         };
         let path = source.parent.join(&source.last);
         if path == at.name.parent.join(&at.name.last) {
@@ -223,7 +226,7 @@ impl Unpacker {
             && let Some(stat) = jail::look(&*folder, &source.last).map_err(|error| at_disk(&target, error))?
         {
             if !matches!(jail::kind(&stat), FileType::RegularFile | FileType::Symlink | FileType::Fifo) {
-                return Err(hostile(format!("its target {} is no file", shown(&target))));
+                return Err(hostile(format!("its target {} is not a file", shown(&target))));
             }
             let link = rustix::fs::linkat(&*folder, &source.last, &*parent, &at.name.last, AtFlags::empty());
             return link.map_err(|error| at_disk(at.raw, error.into()));
@@ -236,7 +239,8 @@ impl Unpacker {
         rustix::fs::linkat(&*folder, &source.last, &*parent, &at.name.last, AtFlags::empty()).map_err(|error| at_disk(at.raw, error.into()))
     }
 
-    /// Brings the target of a hard link up from a lower layer, as overlayfs does: both names must be one file.
+    /// Copies the target of a hard link up from a lower layer, as overlayfs does, so that both
+    /// names refer to the same file.
     fn copy_up(&mut self, found: &Found, name: &Name, raw: &[u8]) -> Result<(), Refusal> {
         self.room.copy(found.size(), raw)?;
         let parent = self.folder(&name.parent, raw)?;
@@ -250,7 +254,7 @@ impl Unpacker {
                     Ok(size)
                 }
                 FileType::Symlink => symlink(&parent, &name.last, &found.link()?, &found.dress(None)?).map(|()| 0),
-                _ => Err(io::Error::new(io::ErrorKind::InvalidInput, "only files and links can have two names")),
+                _ => Err(io::Error::new(io::ErrorKind::InvalidInput, "only files and symlinks can be hard-linked")),
             }
         };
         let size = place().map_err(|error| at_disk(raw, error))?;
@@ -259,7 +263,8 @@ impl Unpacker {
         Ok(())
     }
 
-    /// A whiteout speaks of lower layers only: an entry of this layer stays, and a folder of this layer starts out empty.
+    /// Applies a whiteout, which only affects lower layers. An entry of this layer is kept, and a
+    /// directory of this layer becomes opaque.
     fn whiteout(&mut self, at: &At<'_>) -> Result<(), Refusal> {
         let parent = self.folder(&at.name.parent, at.raw)?;
         let place = || -> io::Result<()> {
@@ -274,12 +279,13 @@ impl Unpacker {
         place().map_err(|error| at_disk(at.raw, error))
     }
 
-    /// Opens the folder that an entry goes into and removes what this layer put there before under the same name.
+    /// Opens an entry's parent directory and removes any earlier entry of this layer with the same
+    /// name.
     fn clear(&mut self, at: &At<'_>) -> Result<Rc<OwnedFd>, Refusal> {
         let parent = self.folder(&at.name.parent, at.raw)?;
         let existing = jail::look(&*parent, &at.name.last).map_err(|error| at_disk(at.raw, error))?;
         if existing.as_ref().is_some_and(|stat| jail::kind(stat) == FileType::Directory) {
-            return Err(Refusal::Hostile(format!("{} is there twice, once as a folder", shown(at.raw))));
+            return Err(Refusal::Hostile(format!("{} appears twice, once as a directory", shown(at.raw))));
         }
         remove(&parent, &at.name.last, existing.as_ref()).map_err(|error| at_disk(at.raw, error))?;
         Ok(parent)
@@ -291,7 +297,7 @@ fn symlink(parent: &OwnedFd, name: &OsStr, target: &[u8], dress: &Dress) -> io::
     jail::dress_named(parent, name, dress, false)
 }
 
-/// Removes a file, a link or a whiteout, if there is one.
+/// Removes a file, symlink or whiteout, if it exists.
 pub(super) fn remove(parent: &OwnedFd, name: &OsStr, existing: Option<&Stat>) -> io::Result<()> {
     if existing.is_some() {
         rustix::fs::unlinkat(parent, name, AtFlags::empty())?;
@@ -300,10 +306,10 @@ pub(super) fn remove(parent: &OwnedFd, name: &OsStr, existing: Option<&Stat>) ->
 }
 
 pub(super) fn at_disk(raw: &[u8], error: io::Error) -> Refusal {
-    Refusal::Disk(format!("unpack {}", shown(raw)), error)
+    Refusal::Disk(format!("failed to unpack {}", shown(raw)), error)
 }
 
-/// Copies the `size` bytes of an entry. Returns how many were written, which leaves out holes.
+/// Copies the `size` bytes of an entry. Returns the number of bytes written, excluding holes.
 fn copy(from: &mut impl Read, to: &File, size: u64, room: &mut Room, raw: &[u8]) -> Result<u64, Refusal> {
     static ZEROS: [u8; CHUNK] = [0; CHUNK];
     let mut chunk = Vec::with_capacity(CHUNK);
@@ -322,7 +328,7 @@ fn copy(from: &mut impl Read, to: &File, size: u64, room: &mut Room, raw: &[u8])
         offset += length;
     }
     if offset != size {
-        return Err(Refusal::Hostile(format!("{} is cut off: {offset} of {size} bytes", shown(raw))));
+        return Err(Refusal::Hostile(format!("{} is truncated: got {offset} of {size} bytes", shown(raw))));
     }
     if written < size {
         to.set_len(size).map_err(|error| at_disk(raw, error))?;

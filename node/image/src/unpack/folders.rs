@@ -1,4 +1,5 @@
-//! The folders that entries go into, also those that the archive uses without describing them.
+//! Opens the parent directories of entries, and creates any that have no entry of their own in the
+//! archive.
 
 use std::ffi::OsStr;
 use std::io;
@@ -15,7 +16,7 @@ use super::jail::{self, Dress};
 use super::name::shown;
 
 impl Unpacker {
-    /// Opens a folder of this layer, if it is there.
+    /// Opens a directory of this layer, if it exists.
     pub(super) fn existing(&mut self, path: &Path, raw: &[u8]) -> Result<Option<Rc<OwnedFd>>, Refusal> {
         match self.jail.folder(path) {
             Ok(folder) => Ok(Some(folder)),
@@ -25,7 +26,7 @@ impl Unpacker {
         }
     }
 
-    /// Opens a folder of this layer, making what the archive did not describe.
+    /// Opens a directory of this layer, creating it and its parents if necessary.
     pub(super) fn folder(&mut self, path: &Path, raw: &[u8]) -> Result<Rc<OwnedFd>, Refusal> {
         match self.jail.folder(path) {
             Ok(folder) => return Ok(folder),
@@ -40,7 +41,8 @@ impl Unpacker {
         self.jail.folder(path).map_err(|error| at_disk(raw, error))
     }
 
-    /// Makes one folder that the archive did not describe. It looks as in the layers below, so that it does not cover them.
+    /// Creates one directory that has no entry in the archive. It copies the metadata from the
+    /// lower layers, so that it does not override theirs.
     fn step_into(&mut self, parent: &Path, name: &OsStr, raw: &[u8]) -> Result<(), Refusal> {
         let folder = self.jail.folder(parent).map_err(|error| at_disk(raw, error))?;
         let existing = jail::look(&*folder, name).map_err(|error| at_disk(raw, error))?;
@@ -49,7 +51,7 @@ impl Unpacker {
             Some(stat) if jail::is_whiteout(stat) => true,
             Some(_) => {
                 let through = shown(parent.join(name).as_os_str().as_bytes());
-                return Err(Refusal::Hostile(format!("{} goes through {through}, which is a link or file and no folder", shown(raw))));
+                return Err(Refusal::Hostile(format!("the path {} passes through {through}, which is not a directory", shown(raw))));
             }
             None => false,
         };

@@ -1,4 +1,5 @@
-//! Reads what a tar says about an entry besides its name and content, and refuses what two parsers could read differently.
+//! Reads the metadata of a tar entry, and rejects headers that two parsers could interpret
+//! differently.
 
 use std::ffi::OsString;
 use std::io::{self, Read};
@@ -12,10 +13,11 @@ use super::name::shown;
 use super::pax::{self, Extensions};
 use super::{Refusal, broken};
 
-/// Largest size that the octal field of a tar header can hold.
+/// The largest size that fits in the octal field of a tar header.
 const OCTAL_MAX: u64 = 0o77_777_777_777;
 
-/// Two parsers must not read two archives out of one file (CVE-2025-62518): sizes that disagree are refused.
+/// Rejects conflicting sizes, which would let two parsers read different archives from one file
+/// (CVE-2025-62518).
 pub(super) fn check_agreement<R: Read>(entry: &tar::Entry<'_, R>, extensions: &Extensions, raw: &[u8]) -> Result<(), Refusal> {
     let effective = entry.size();
     let header = entry.header().entry_size().map_err(broken)?;
@@ -23,17 +25,18 @@ pub(super) fn check_agreement<R: Read>(entry: &tar::Entry<'_, R>, extensions: &E
     if !sparse && header != effective && effective <= OCTAL_MAX {
         return Err(Refusal::Hostile(format!("{} has two sizes: {header} in its header, {effective} in its extended header", shown(raw))));
     }
-    // The tar crate misses a size that follows a value with a newline.
+    // The tar crate misses a size record that follows a value containing a newline.
     if let Some(stated) = extensions.number(b"size").filter(|stated| !sparse && *stated != effective) {
         return Err(Refusal::Hostile(format!("{} has two sizes: {header} in its header, {stated} in its extended header", shown(raw))));
     }
     if extensions.records.iter().any(|(key, _)| key.starts_with(b"GNU.sparse.")) {
-        return Err(Refusal::Hostile(format!("{} is stored as a sparse file of the PAX form, which is not supported", shown(raw))));
+        return Err(Refusal::Hostile(format!("{} is a sparse file in PAX format, which is not supported", shown(raw))));
     }
     Ok(())
 }
 
-/// A header for all entries that follow may carry a comment; names and sizes in it are read by some parsers and not by others.
+/// Validates a global header. It may contain a comment but no names or sizes, because only some
+/// parsers apply those.
 pub(super) fn global_header<R: Read>(entry: &mut tar::Entry<'_, R>) -> Result<(), Refusal> {
     let mut text = Vec::new();
     entry.take(crate::limits::ENTRY_HEADERS).read_to_end(&mut text).map_err(broken)?;
@@ -46,9 +49,9 @@ pub(super) fn global_header<R: Read>(entry: &mut tar::Entry<'_, R>) -> Result<()
 pub(super) fn dress(header: &tar::Header, extensions: &Extensions, raw: &[u8]) -> Result<Dress, Refusal> {
     let id = |key: &[u8], id: io::Result<u64>| {
         let id = extensions.number(key).map_or(id, Ok).map_err(broken)?;
-        // The highest id means "leave it" to chown (CVE-2024-40635 is its cousin).
+        // `chown` treats the highest ID as "leave unchanged" (similar to CVE-2024-40635).
         let id = u32::try_from(id).ok().filter(|id| *id != u32::MAX);
-        id.ok_or_else(|| Refusal::Hostile(format!("{} has an owner beyond 32 bits", shown(raw))))
+        id.ok_or_else(|| Refusal::Hostile(format!("{} has a UID or GID outside the valid 32-bit range", shown(raw))))
     };
     let (uid, gid) = (id(b"uid", header.uid())?, id(b"gid", header.gid())?);
     let mode = header.mode().map_err(broken)? & 0o7777;
@@ -64,7 +67,7 @@ fn attributes(extensions: &Extensions) -> Vec<(OsString, Vec<u8>)> {
 pub(super) fn target(header: &tar::Header, extensions: &Extensions, raw: &[u8]) -> Result<Vec<u8>, Refusal> {
     let target = extensions.link(header);
     if target.is_empty() || target.len() > crate::limits::PATH_BYTES || target.contains(&0) {
-        return Err(Refusal::Hostile(format!("the link {} has no usable target", shown(raw))));
+        return Err(Refusal::Hostile(format!("the link {} has an invalid target", shown(raw))));
     }
     Ok(target)
 }

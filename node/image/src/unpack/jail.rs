@@ -1,7 +1,8 @@
-//! The folder that a layer is unpacked into. Every step is relative to an open folder, no link is ever followed, and nothing above
-//! the folder can be named: the kernel itself refuses it (`openat2` with RESOLVE_BENEATH and RESOLVE_NO_SYMLINKS).
+//! File system operations that are confined to a layer's directory. Every operation is relative to
+//! an open directory and never follows symlinks. The kernel enforces this (`openat2` with
+//! `RESOLVE_BENEATH` and `RESOLVE_NO_SYMLINKS`).
 //!
-//! It knows how to make things and how to dress them (owner, mode, times, attributes), not what an entry means.
+//! This module creates files and sets their metadata. It does not interpret tar entries.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -12,37 +13,40 @@ use std::rc::Rc;
 use rustix::fs::{AtFlags, FileType, Gid, Mode, OFlags, ResolveFlags, Stat, Timespec, Timestamps, Uid, XattrFlags};
 use rustix::io::Errno;
 
-/// The attribute with which overlayfs marks a folder that hides what is below it.
+/// The extended attribute that marks an overlayfs directory as opaque, hiding its content in lower
+/// layers.
 pub(super) const OPAQUE: &str = "trusted.overlay.opaque";
 
-/// Owner, mode, time and attributes of an entry.
+/// The owner, mode, modification time and extended attributes of an entry.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Dress {
     pub(super) uid: u32,
     pub(super) gid: u32,
-    /// Permission bits with setuid, setgid and sticky.
+    /// The permission bits, including setuid, setgid and sticky.
     pub(super) mode: u32,
     /// Seconds since the epoch.
     pub(super) mtime: i64,
     pub(super) xattrs: Vec<(OsString, Vec<u8>)>,
 }
 
-/// An open folder that nothing leads out of.
+/// An open directory that no path can escape from.
 pub(super) struct Jail {
     root: OwnedFd,
-    /// The folder that was opened last: entries of one folder follow each other. Folders are never replaced, so it stays right.
+    /// The most recently opened directory, cached because its entries are usually consecutive.
+    /// Directories are never replaced, so it cannot become stale.
     last: Option<(PathBuf, Rc<OwnedFd>)>,
 }
 
 impl Jail {
-    /// Opens the folder at `path`, which is our own. Until the layer says otherwise it looks as a root folder does: everyone may pass.
+    /// Opens the trusted directory at `path` and sets its mode to 0755, which applies unless the
+    /// layer has a root entry.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let root = rustix::fs::open(path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
         rustix::fs::fchmod(&root, Mode::from_raw_mode(0o755))?;
         Ok(Self { root, last: None })
     }
 
-    /// Opens an existing folder; empty is the root.
+    /// Opens an existing directory. An empty path means the root.
     pub(super) fn folder(&mut self, path: &Path) -> io::Result<Rc<OwnedFd>> {
         if let Some((known, folder)) = &self.last
             && known == path
@@ -55,7 +59,7 @@ impl Jail {
     }
 }
 
-/// Opens a folder below another one without following any link; empty is the folder itself.
+/// Opens a directory beneath `root` without following symlinks. An empty path means `root` itself.
 pub(super) fn open_below(root: BorrowedFd<'_>, path: &Path) -> io::Result<OwnedFd> {
     let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -63,7 +67,8 @@ pub(super) fn open_below(root: BorrowedFd<'_>, path: &Path) -> io::Result<OwnedF
     Ok(rustix::fs::openat2(root, path, flags, Mode::empty(), resolve)?)
 }
 
-/// What is in a folder under this name; links are not followed.
+/// Returns the status of a directory entry without following symlinks, or `None` if it does not
+/// exist.
 pub(super) fn look(folder: impl AsFd, name: &OsStr) -> io::Result<Option<Stat>> {
     match rustix::fs::statat(folder, name, AtFlags::SYMLINK_NOFOLLOW) {
         Ok(stat) => Ok(Some(stat)),
@@ -72,39 +77,38 @@ pub(super) fn look(folder: impl AsFd, name: &OsStr) -> io::Result<Option<Stat>> 
     }
 }
 
-/// The kind of what was found.
 pub(super) fn kind(stat: &Stat) -> FileType {
     FileType::from_raw_mode(stat.st_mode)
 }
 
-/// Whether it is the mark that overlayfs reads as "gone".
+/// Returns whether the file is an overlayfs whiteout.
 pub(super) fn is_whiteout(stat: &Stat) -> bool {
     kind(stat) == FileType::CharacterDevice && stat.st_rdev == 0
 }
 
-/// Makes the mark that overlayfs reads as "gone".
+/// Creates an overlayfs whiteout.
 pub(super) fn make_whiteout(folder: impl AsFd, name: &OsStr) -> io::Result<()> {
     Ok(rustix::fs::mknodat(folder, name, FileType::CharacterDevice, Mode::empty(), 0)?)
 }
 
-/// Makes a folder and opens it.
+/// Creates a directory and opens it.
 pub(super) fn make_folder(parent: impl AsFd, name: &OsStr) -> io::Result<OwnedFd> {
     rustix::fs::mkdirat(&parent, name, Mode::RWXU)?;
     open_below(parent.as_fd(), Path::new(name))
 }
 
-/// Makes a file that was not there and opens it for writing.
+/// Creates a new file and opens it for writing.
 pub(super) fn make_file(parent: impl AsFd, name: &OsStr) -> io::Result<std::fs::File> {
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     Ok(rustix::fs::openat(parent, name, flags, Mode::RUSR | Mode::WUSR)?.into())
 }
 
-/// Marks a folder: nothing of it shines through from below.
+/// Marks a directory as opaque, which hides its content in lower layers.
 pub(super) fn make_opaque(folder: impl AsFd) -> io::Result<()> {
     Ok(rustix::fs::fsetxattr(folder, OPAQUE, b"y", XattrFlags::empty())?)
 }
 
-/// Whether a folder is so marked.
+/// Returns whether a directory is marked as opaque.
 pub(super) fn is_opaque(folder: impl AsFd) -> io::Result<bool> {
     let mut value = [0; 1];
     match rustix::fs::fgetxattr(folder, OPAQUE, &mut value) {
@@ -114,13 +118,14 @@ pub(super) fn is_opaque(folder: impl AsFd) -> io::Result<bool> {
     }
 }
 
-/// Dresses an open file or folder. The order counts: a change of owner drops setuid bits and capabilities.
+/// Sets the metadata of an open file or directory. The owner is set first, because changing it
+/// clears setuid bits and capabilities.
 pub(super) fn dress_open(target: impl AsFd, dress: &Dress) -> io::Result<()> {
     rustix::fs::fchown(&target, Some(Uid::from_raw(dress.uid)), Some(Gid::from_raw(dress.gid)))?;
     rustix::fs::fchmod(&target, Mode::from_raw_mode(dress.mode))?;
     for (name, value) in &dress.xattrs {
         match rustix::fs::fsetxattr(&target, name, value, XattrFlags::empty()) {
-            // A file system without them: as docker does, the file comes without.
+            // As in Docker, skip extended attributes if the file system does not support them.
             Ok(()) | Err(Errno::NOTSUP) => {}
             Err(error) => return Err(error.into()),
         }
@@ -128,7 +133,7 @@ pub(super) fn dress_open(target: impl AsFd, dress: &Dress) -> io::Result<()> {
     Ok(rustix::fs::futimens(&target, &times(dress.mtime))?)
 }
 
-/// Dresses a symbolic link (which has no mode) or, with `mode`, a pipe.
+/// Sets the metadata of a symlink, which has no mode, or of a FIFO if `mode` is true.
 pub(super) fn dress_named(folder: impl AsFd, name: &OsStr, dress: &Dress, mode: bool) -> io::Result<()> {
     rustix::fs::chownat(&folder, name, Some(Uid::from_raw(dress.uid)), Some(Gid::from_raw(dress.gid)), AtFlags::SYMLINK_NOFOLLOW)?;
     if mode {
@@ -137,7 +142,7 @@ pub(super) fn dress_named(folder: impl AsFd, name: &OsStr, dress: &Dress, mode: 
     Ok(rustix::fs::utimensat(&folder, name, &times(dress.mtime), AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
-/// Both times of an entry are its mtime, so that two unpackings of a layer are alike.
+/// Returns equal access and modification times, so that unpacking a layer is reproducible.
 pub(super) fn times(seconds: i64) -> Timestamps {
     let time = Timespec { tv_sec: seconds, tv_nsec: 0 };
     Timestamps { last_access: time, last_modification: time }

@@ -1,6 +1,7 @@
-//! The layers below: what a path is in them, as overlayfs would show it.
+//! Looks up paths in the lower layers, with overlayfs semantics.
 //!
-//! Asked in two cases only: a hard link to a file that a lower layer brought, and a folder that this layer uses without describing it.
+//! This is only needed for a hard link to a file in a lower layer, and for a parent directory that
+//! has no entry in the current layer.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -13,13 +14,13 @@ use rustix::fs::{FileType, Mode, OFlags, Stat};
 
 use super::jail::{self, Dress};
 
-/// The unpacked layers below.
+/// The unpacked lower layers.
 pub(super) struct Lowers {
-    /// Highest first.
+    /// The root directories, highest layer first.
     roots: Vec<OwnedFd>,
 }
 
-/// Something that a lower layer has.
+/// An entry in a lower layer.
 pub(super) struct Found {
     folder: OwnedFd,
     name: OsString,
@@ -28,7 +29,7 @@ pub(super) struct Found {
 
 enum Seen {
     Here(Found),
-    /// This layer says that it is gone, or covers it.
+    /// This layer deletes or hides the path.
     Hidden,
     NotHere,
 }
@@ -41,7 +42,7 @@ impl Lowers {
         Ok(Self { roots: layers.iter().rev().map(open).collect::<io::Result<_>>()? })
     }
 
-    /// What a container of these layers would find at a checked path.
+    /// Returns the entry that a container on these layers would see at a validated path.
     pub(super) fn find(&self, path: &Path) -> io::Result<Option<Found>> {
         for root in &self.roots {
             match walk(root, path)? {
@@ -79,28 +80,29 @@ fn walk(root: &OwnedFd, path: &Path) -> io::Result<Seen> {
 }
 
 impl Found {
-    /// A file, a folder, a link…
+    /// Returns the entry's file type.
     pub(super) fn kind(&self) -> FileType {
         jail::kind(&self.stat)
     }
 
-    /// Bytes that a copy of it takes.
+    /// Returns the number of bytes that a copy of the entry needs.
     pub(super) fn size(&self) -> u64 {
         if self.kind() == FileType::RegularFile { self.stat.st_size.unsigned_abs() } else { 0 }
     }
 
-    /// Opens a file or folder for reading.
+    /// Opens a file or directory for reading.
     pub(super) fn open(&self) -> io::Result<std::fs::File> {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         Ok(rustix::fs::openat(&self.folder, &self.name, flags, Mode::empty())?.into())
     }
 
-    /// Where a symbolic link points.
+    /// Returns the target of a symlink.
     pub(super) fn link(&self) -> io::Result<Vec<u8>> {
         Ok(rustix::fs::readlinkat(&self.folder, &self.name, Vec::new())?.into_bytes())
     }
 
-    /// Owner, mode and time; attributes too when `opened` is the open file or folder.
+    /// Returns the entry's metadata. Extended attributes are included if `opened` is the open file
+    /// or directory.
     pub(super) fn dress(&self, opened: Option<&std::fs::File>) -> io::Result<Dress> {
         let xattrs = opened.map_or(Ok(Vec::new()), attributes)?;
         let mode = self.stat.st_mode & 0o7777;
@@ -108,7 +110,8 @@ impl Found {
     }
 }
 
-/// The attributes of a file that an image may set; see [`is_kept`].
+/// Returns the extended attributes of a file that an image is allowed to set; see
+/// [`is_allowed_xattr`].
 fn attributes(file: &std::fs::File) -> io::Result<Vec<(OsString, Vec<u8>)>> {
     let mut names = vec![0; 64 << 10];
     let length = match rustix::fs::flistxattr(file, names.as_mut_slice()) {
@@ -128,7 +131,8 @@ fn attributes(file: &std::fs::File) -> io::Result<Vec<(OsString, Vec<u8>)>> {
     Ok(found)
 }
 
-/// Whether an image may set this attribute. Those of overlayfs would forge whiteouts and redirects; labels are the host's business.
+/// Returns whether an image may set this extended attribute. overlayfs attributes could forge
+/// whiteouts and redirects, and security labels are managed by the host.
 pub(super) fn is_kept(name: &[u8]) -> bool {
     let user = name.starts_with(b"user.") && !name.starts_with(b"user.overlay.");
     user || name == b"security.capability" || name.starts_with(b"system.posix_acl_")

@@ -1,4 +1,5 @@
-//! Names of entries inside a layer: split into folder and last name, and refused when they point anywhere else.
+//! Parses the paths of layer entries into a parent directory and a file name, and rejects paths
+//! that point outside the layer.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
@@ -6,36 +7,36 @@ use std::path::{Path, PathBuf};
 
 use crate::limits::{NAME_BYTES, PATH_BYTES};
 
-/// Front of the names that say "this is gone".
+/// The file name prefix that marks a deleted entry.
 const WHITEOUT: &[u8] = b".wh.";
-/// The name that says "nothing of this folder shines through from below".
+/// The file name that marks its directory as opaque.
 const OPAQUE: &[u8] = b".wh..wh..opq";
 
-/// A checked path inside a layer.
+/// A validated path inside a layer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Name {
-    /// The folder it is in, relative to the layer; empty is the layer's root.
+    /// The parent directory, relative to the layer's root. Empty for the root itself.
     pub(super) parent: PathBuf,
-    /// Its last part, never `.` or `..`, without a slash.
+    /// The last path component. It is never `.` or `..` and contains no slash.
     pub(super) last: OsString,
 }
 
-/// What a name asks for.
+/// The kind of entry that a path denotes.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Meaning {
-    /// The layer's root folder itself.
+    /// The layer's root directory.
     Root,
     /// An ordinary entry.
     Entry(Name),
-    /// The entry of this name in lower layers is gone.
+    /// Deletes the entry with this path in lower layers.
     Whiteout(Name),
-    /// Everything of this folder in lower layers is gone.
+    /// Hides all content of this directory in lower layers.
     Opaque(PathBuf),
-    /// Bookkeeping of aufs, the file system that whiteout names come from.
+    /// Internal metadata of aufs, the file system that the whiteout naming scheme comes from.
     Bookkeeping,
 }
 
-/// Reads the name of an entry.
+/// Parses the path of an entry.
 pub(super) fn parse(bytes: &[u8]) -> Result<Meaning, String> {
     let Some(name) = split(bytes)? else { return Ok(Meaning::Root) };
     let last = name.last.as_bytes();
@@ -47,25 +48,26 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Meaning, String> {
         return Ok(Meaning::Bookkeeping);
     }
     if matches!(gone, b"" | b"." | b"..") {
-        return Err(format!("the whiteout {} names no entry", shown(bytes)));
+        return Err(format!("the whiteout {} does not name an entry", shown(bytes)));
     }
     Ok(Meaning::Whiteout(Name { last: OsStr::from_bytes(gone).to_owned(), parent: name.parent }))
 }
 
-/// Splits a path; none is the root. An absolute path, as kaniko, ko and Nix write it, starts at the layer's root.
+/// Splits a path, or returns `None` for the root. Absolute paths, which kaniko, ko and Nix write,
+/// start at the layer's root.
 pub(super) fn split(bytes: &[u8]) -> Result<Option<Name>, String> {
     if bytes.len() > PATH_BYTES {
         return Err(format!("the path {} is longer than {PATH_BYTES} bytes", shown(bytes)));
     }
     if bytes.contains(&0) {
-        return Err(format!("the path {} contains a zero byte", shown(bytes)));
+        return Err(format!("the path {} contains a NUL byte", shown(bytes)));
     }
     let mut path = PathBuf::new();
     for part in bytes.split(|byte| *byte == b'/') {
         match part {
             b"" | b"." => {}
-            b".." => return Err(format!("the path {} leads out with `..`", shown(bytes))),
-            part if part.len() > NAME_BYTES => return Err(format!("a name in {} is longer than {NAME_BYTES} bytes", shown(bytes))),
+            b".." => return Err(format!("the path {} must not contain `..`", shown(bytes))),
+            part if part.len() > NAME_BYTES => return Err(format!("a component of the path {} is longer than {NAME_BYTES} bytes", shown(bytes))),
             part => path.push(OsStr::from_bytes(part)),
         }
     }
@@ -74,7 +76,7 @@ pub(super) fn split(bytes: &[u8]) -> Result<Option<Name>, String> {
     Ok(Some(Name { parent, last }))
 }
 
-/// A name from outside, for a message: short and without control characters.
+/// Formats an untrusted path for a message by truncating it and escaping control characters.
 pub(super) fn shown(bytes: &[u8]) -> String {
     let text: String = String::from_utf8_lossy(bytes).chars().take(200).collect();
     format!("`{}`", text.escape_debug())

@@ -1,7 +1,8 @@
-//! Reads the extension headers of a tar entry.
+//! Parses the extension headers of a tar entry.
 //!
-//! The tar crate splits PAX records at newlines, although each record states its length and a value may contain any byte. So its view
-//! of extended attributes, and of every record after such a value, is not used.
+//! The tar crate splits PAX records at newlines, although each record states its length and a value
+//! may contain any byte. It therefore misreads such values and all later records, so they are
+//! parsed here instead.
 
 use tar::{EntryType, Header};
 
@@ -21,8 +22,9 @@ pub(super) struct Extensions {
 }
 
 impl Extensions {
-    /// Parses the bytes that the tar crate consumed to reach an entry: the previous entry's padding, the extension headers with their
-    /// data, and the entry's own header. The crate has already validated the headers.
+    /// Parses the bytes that the tar crate consumed to reach an entry: the previous entry's
+    /// padding, the extension headers with their data, and the entry's own header. The crate has
+    /// already validated the headers.
     pub(super) fn parse(consumed: &[u8]) -> Result<Self, Refusal> {
         let mut found = Self::default();
         let mut rest = consumed.get(consumed.len() % BLOCK..).unwrap_or_default();
@@ -44,18 +46,18 @@ impl Extensions {
         Ok(found)
     }
 
-    /// The entry's name.
+    /// Returns the entry's path.
     pub(super) fn path(&self, header: &Header) -> Vec<u8> {
         self.long_name.as_deref().or_else(|| self.get(b"path")).map_or_else(|| header.path_bytes().into_owned(), <[u8]>::to_vec)
     }
 
-    /// The target of a link; empty when there is none.
+    /// Returns the target of a link, or an empty value if there is none.
     pub(super) fn link(&self, header: &Header) -> Vec<u8> {
         let long = self.long_link.as_deref().or_else(|| self.get(b"linkpath"));
         long.map_or_else(|| header.link_name_bytes().unwrap_or_default().into_owned(), <[u8]>::to_vec)
     }
 
-    /// The value of a numeric record.
+    /// Returns the value of a numeric record.
     pub(super) fn number(&self, key: &[u8]) -> Option<u64> {
         std::str::from_utf8(self.get(key)?).ok()?.parse().ok()
     }

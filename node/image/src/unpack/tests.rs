@@ -1,6 +1,7 @@
-//! Tests of unpacking: what honest layers become, and that hostile ones touch nothing outside.
+//! Tests that valid layers are unpacked correctly and that malicious ones cannot affect anything
+//! outside their directory.
 //!
-//! They need root, as the store itself does (owners, whiteouts, `trusted.` attributes).
+//! Like the store itself, they need root for ownership, whiteouts and `trusted.` attributes.
 
 use std::fs;
 use std::io::Write as _;
@@ -11,13 +12,13 @@ use tempfile::TempDir;
 use super::*;
 use crate::fixture::{Tar, gzip, header, layer};
 
-/// A layer's folder with a witness beside it, so that an escape shows.
+/// Layer directories next to a witness file that reveals any escape.
 struct Bench {
     outer: TempDir,
     lowers: Vec<PathBuf>,
-    /// What a layer may copy from those below.
+    /// The number of bytes that a layer may copy from lower layers.
     copies: u64,
-    /// The free disk space that the unpacker is told.
+    /// The free disk space to report to the unpacker.
     free: u64,
 }
 
@@ -28,7 +29,7 @@ impl Bench {
         Self { outer, lowers: Vec::new(), copies: 1 << 20, free: 0 }
     }
 
-    /// Unpacks on top of the layers so far; the new one counts as one of them from then on.
+    /// Unpacks a layer on top of the previous ones and adds it to the stack.
     fn unpack(&mut self, blob: impl AsRef<[u8]>) -> Result<Unpacked, Refusal> {
         let packed = self.outer.path().join("blob");
         fs::write(&packed, blob).unwrap();
@@ -47,7 +48,7 @@ impl Bench {
     fn refusal(&mut self, blob: impl AsRef<[u8]>) -> String {
         match self.unpack(blob) {
             Err(Refusal::Hostile(reason)) => reason,
-            other => panic!("not refused as hostile: {other:?}"),
+            other => panic!("expected an invalid layer error, got {other:?}"),
         }
     }
 
@@ -103,11 +104,12 @@ fn owners_modes_times_links_and_attributes_are_kept() {
         assert!(fs::metadata(bench.top("pipe")).unwrap().file_type().is_fifo());
         assert_eq!(xattr(&bench.top("ping"), "security.capability").as_deref(), Some(&capability[..]));
         assert_eq!(xattr(&bench.top("ping"), "user.note").as_deref(), Some(&b"hi"[..]));
-        bench.assert_untouched("honest layer");
+        bench.assert_untouched("valid layer");
     }
 }
 
-/// In a container the root folder is that of the image, and a program that is not root must get past it.
+/// A container's root directory comes from the image, and non-root processes must be able to
+/// traverse it.
 #[test]
 fn the_root_folder_lets_everybody_pass_unless_the_layer_says_otherwise() {
     let mut bench = Bench::new();
@@ -131,7 +133,7 @@ fn whiteouts_become_what_overlayfs_reads() {
     bench.unpack(tar).unwrap();
     assert!(is_whiteout(&bench.top("etc/motd")));
     assert_eq!(xattr(&bench.top("var"), "trusted.overlay.opaque").as_deref(), Some(&b"y"[..]));
-    assert_eq!(fs::read_dir(bench.top("")).unwrap().count(), 2, "bookkeeping of aufs must not show up");
+    assert_eq!(fs::read_dir(bench.top("")).unwrap().count(), 2, "aufs metadata must not be unpacked");
 }
 
 #[test]
@@ -196,7 +198,8 @@ fn a_folder_that_the_layer_does_not_describe_looks_as_below() {
     assert_eq!((home.uid(), home.mode() & 0o7777), (9, 0o700));
 }
 
-/// What it became depends on the layers below, also where these had nothing: it must not be reused on top of others.
+/// The result depends on the lower layers even if they lack the directory, so it must not be reused
+/// on top of other layers.
 #[test]
 fn a_layer_that_asked_the_layers_below_says_so() {
     let mut bench = Bench::new();
@@ -229,7 +232,8 @@ fn attributes_of_overlayfs_and_labels_are_not_taken_from_an_image() {
 }
 
 fn wide_size() -> Vec<u8> {
-    // The header says that the file is empty, the extension that it is one header long: two archives in one.
+    // The header declares an empty file and the extension declares 512 bytes, so two parsers could
+    // see different archives.
     let hidden = header(b"hidden", b'0', b"", 0);
     Tar::new().pax(&[("size", b"512")]).raw(&header(b"cover", b'0', b"", 0), hidden.as_bytes()).done()
 }
@@ -243,7 +247,7 @@ fn long_name() -> Vec<u8> {
     Tar::new().raw(&extension, &text).file("x", "").done()
 }
 
-/// Every entry of the corpus: what it tries, the layer, and a word of the reason that must be named.
+/// Returns the malicious layers, each with a description and a substring of the expected error.
 fn corpus() -> Vec<(&'static str, Vec<u8>, &'static str)> {
     let tar = Tar::new;
     let cut = tar().file("f", [1; 4096]).done();
@@ -254,26 +258,26 @@ fn corpus() -> Vec<(&'static str, Vec<u8>, &'static str)> {
     big_owner.set_uid(u64::from(u32::MAX));
     big_owner.set_cksum();
     vec![
-        ("absolute climb", tar().file("/tmp/evil", "x").file("/../witness", "x").done(), "leads out"),
-        ("climb", tar().file("../witness", "x").done(), "leads out"),
-        ("climb in the middle", tar().file("a/../../witness", "x").done(), "leads out"),
-        ("climb by whiteout", tar().file("a/.wh...", "").done(), "names no entry"),
-        ("long path in a PAX header", tar().pax(&[("path", b"../../witness")]).file("x", "x").done(), "leads out"),
-        ("through a link", tar().symlink("a", "..").file("a/witness", "x").done(), "no folder"),
-        ("through an absolute link", tar().symlink("a", "/tmp").file("a/evil", "x").done(), "no folder"),
+        ("absolute climb", tar().file("/tmp/evil", "x").file("/../witness", "x").done(), "must not contain `..`"),
+        ("climb", tar().file("../witness", "x").done(), "must not contain `..`"),
+        ("climb in the middle", tar().file("a/../../witness", "x").done(), "must not contain `..`"),
+        ("climb by whiteout", tar().file("a/.wh...", "").done(), "does not name an entry"),
+        ("long path in a PAX header", tar().pax(&[("path", b"../../witness")]).file("x", "x").done(), "must not contain `..`"),
+        ("through a link", tar().symlink("a", "..").file("a/witness", "x").done(), "which is not a directory"),
+        ("through an absolute link", tar().symlink("a", "/tmp").file("a/evil", "x").done(), "which is not a directory"),
         ("through a swapped parent", tar().folder("a/").file("a/x", "").symlink("a", "..").file("a/witness", "y").done(), "twice"),
-        ("folder through a link", tar().symlink("a", "..").folder("a/new/").done(), "no folder"),
-        ("whiteout through a link", tar().symlink("a", "..").file("a/.wh.witness", "").done(), "no folder"),
-        ("opaque through a link", tar().symlink("a", "..").file("a/.wh..wh..opq", "").done(), "no folder"),
+        ("folder through a link", tar().symlink("a", "..").folder("a/new/").done(), "which is not a directory"),
+        ("whiteout through a link", tar().symlink("a", "..").file("a/.wh.witness", "").done(), "which is not a directory"),
+        ("opaque through a link", tar().symlink("a", "..").file("a/.wh..wh..opq", "").done(), "which is not a directory"),
         ("link through a link", tar().symlink("a", "..").link("x", "a/witness").done(), "not in the image"),
-        ("hard link out", tar().link("x", "../witness").done(), "leads out"),
+        ("hard link out", tar().link("x", "../witness").done(), "must not contain `..`"),
         ("absolute hard link", tar().link("x", "/etc/passwd").done(), "not in the image"),
         ("hard link to nothing", tar().link("x", "nothing").done(), "not in the image"),
-        ("hard link to a folder", tar().folder("d/").link("x", "d").done(), "no file"),
-        ("hard link to a whiteout", tar().file(".wh.w", "").link("x", "w").done(), "no file"),
+        ("hard link to a folder", tar().folder("d/").link("x", "d").done(), "is not a file"),
+        ("hard link to a whiteout", tar().file(".wh.w", "").link("x", "w").done(), "is not a file"),
         ("hard link to itself", tar().file("x", "").link("x", "x").done(), "itself"),
         ("hard link to the root", tar().link("x", "./").done(), "root"),
-        ("link without a target", tar().symlink("x", "").done(), "no usable target"),
+        ("link without a target", tar().symlink("x", "").done(), "invalid target"),
         ("root as a file", tar().file("./", "x").done(), "root"),
         ("unknown type", tar().raw(&header(b"x", b'Z', b"", 0), b"").done(), "unknown type"),
         ("two sizes", wide_size(), "two sizes"),
@@ -282,11 +286,11 @@ fn corpus() -> Vec<(&'static str, Vec<u8>, &'static str)> {
         ("global path", tar().raw(&header(b"g", b'g', b"", 20), b"20 path=../../witn\n\n").done(), "global header sets"),
         ("global size", tar().raw(&header(b"g", b'g', b"", 10), b"10 size=9\n").file("x", "x").done(), "global header sets"),
         ("malformed PAX", tar().raw(&header(b"p", b'x', b"", 8), b"99 a=bc\n").file("x", "x").done(), "extension"),
-        ("owner beyond 32 bits", tar().raw(&big_owner, b"").done(), "32 bits"),
+        ("owner beyond 32 bits", tar().raw(&big_owner, b"").done(), "32-bit range"),
         ("endless name", gzip(&long_name()), "headers of one entry"),
         ("name too long", tar().pax(&[("path", &[b'a'; 300])]).file("x", "").done(), "longer than 255"),
-        ("zero in a name", tar().pax(&[("path", b"a\0b")]).file("x", "").done(), "zero byte"),
-        ("cut off", cut[..2000].to_vec(), "cut off"),
+        ("zero in a name", tar().pax(&[("path", b"a\0b")]).file("x", "").done(), "NUL byte"),
+        ("truncated", cut[..2000].to_vec(), "is truncated"),
         ("cut gzip", half_gzip[..half_gzip.len() / 2].to_vec(), "cannot be read"),
         ("wrong checksum", bad_sum, "checksum"),
         ("noise", vec![0xa5; 2048], "cannot be read"),
@@ -304,7 +308,7 @@ fn the_corpus_of_evil_layers_is_refused_and_touches_nothing() {
     }
 }
 
-/// A compressed layer with one file of `size` times `byte`.
+/// Creates a compressed layer with one file that consists of `size` copies of `byte`.
 fn filled(size: u64, byte: u8) -> Vec<u8> {
     let mut encoder = zstd::Encoder::new(Vec::new(), 1).unwrap();
     encoder.write_all(header(b"big", b'0', b"", size).as_bytes()).unwrap();
@@ -361,14 +365,14 @@ fn a_newline_in_an_attribute_is_data() {
     assert!(!bench.top("evil").exists());
 }
 
-/// Bytes on the disk, of all files of a folder.
+/// Returns the total size of the files in a directory, counting hard links once.
 fn written(folder: &Path) -> u64 {
     let files = fs::read_dir(folder).unwrap().map(|entry| fs::symlink_metadata(entry.unwrap().path()).unwrap());
     let files: std::collections::BTreeMap<_, _> = files.map(|file| (file.ino(), file.len())).collect();
     files.values().sum()
 }
 
-/// The stream is short; what it makes is not.
+/// A short stream can declare huge sparse files.
 #[test]
 fn holes_are_counted_before_they_are_written() {
     let work = tempfile::tempdir().unwrap();
@@ -377,11 +381,11 @@ fn holes_are_counted_before_they_are_written() {
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     let mut bench = Bench::new();
     let refusal = bench.refusal(fs::read(work.path().join("layer.tar")).unwrap());
-    assert!(refusal.contains("unpacks to more than is accepted, at `two`"), "{refusal}");
+    assert!(refusal.contains("exceeds the layer size limit at `two`"), "{refusal}");
     assert!(written(&bench.top("")) < crate::limits::RATIO_FROM);
 }
 
-/// One file with many names below would become many files.
+/// One file with many hard links in a lower layer would be copied up once for each name.
 #[test]
 fn copies_of_lower_layers_are_counted_before_they_are_made() {
     let names: Vec<String> = (0..9).map(|number| format!("name{number}")).collect();
@@ -412,7 +416,8 @@ mod random {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(150))]
 
-        /// Whatever order of files, links, folders and whiteouts: nothing outside changes.
+        /// No sequence of files, links, directories and whiteouts changes anything outside the
+        /// layer.
         #[test]
         fn nothing_outside_is_touched(first in proptest::collection::vec(entry(), 0..6), second in proptest::collection::vec(entry(), 0..6)) {
             let mut bench = Bench::new();
@@ -437,7 +442,7 @@ mod random {
     }
 }
 
-/// GNU tar writes a layer with all it has, and unpacks it too: both results must be alike, for each of its formats.
+/// For each of GNU tar's formats, unpacking a layer gives the same result as GNU tar does.
 #[test]
 fn the_result_is_that_of_another_unpacker() {
     let make = r#"

@@ -1,7 +1,9 @@
-//! Responds to a registry's authentication challenges, and decides which servers may receive the password.
+//! Responds to a registry's authentication challenges, and decides which servers may receive the
+//! password.
 //!
-//! A registry cannot send the password to a host of its choice: a token server must be related to it, known, configured, or accepted
-//! with the stored login. The rules are listed in docs/decisions/0003-own-registry-client.md.
+//! A registry cannot direct the password to an arbitrary host. The token server must be in the
+//! registry's domain, well known, configured, or accepted at login. The rules are listed in
+//! docs/decisions/0003-own-registry-client.md.
 
 use std::sync::PoisonError;
 
@@ -17,7 +19,7 @@ use crate::pull::client::{authority, is_insecure};
 use crate::pull::retry::Failure;
 use crate::pull::{Credentials, IDENTITY_TOKEN, StoredLogin};
 
-/// The largest response of a token server, in bytes.
+/// The maximum size of a token server's response.
 const TOKEN_BYTES: u64 = 1 << 20;
 
 /// Public registries and their token servers.
@@ -38,7 +40,7 @@ struct Token {
 }
 
 impl Registry {
-    /// A request with the authorization that the URL's origin asked for, if any.
+    /// Creates a request with the cached authorization for the URL's origin, if any.
     pub(super) fn authorized(&self, method: Method, url: Url) -> RequestBuilder {
         let known = self.authorizations.lock().unwrap_or_else(PoisonError::into_inner).get(&url.origin().ascii_serialization()).cloned();
         let request = self.client.request(method, url);
@@ -49,7 +51,8 @@ impl Registry {
         }
     }
 
-    /// Obtains the authorization that a 401 from `url` asks for. The target of a redirect only gets an anonymous token.
+    /// Obtains the authorization that a 401 response from `url` requires. A redirect target only
+    /// gets an anonymous token.
     pub(super) async fn authorize(&self, url: &Url, headers: &HeaderMap) -> Result<(), Failure> {
         let headers = headers.get_all(WWW_AUTHENTICATE).iter();
         let challenges: Vec<_> = headers.filter_map(|header| challenge::parse(header.to_str().ok()?)).collect();
@@ -64,9 +67,9 @@ impl Registry {
             (None, Some(login)) if !challenges.is_empty() => Authorization::Basic(login.credentials),
             (None, _) => {
                 let reason = match (is_registry, challenges.is_empty()) {
-                    (false, _) => format!("it redirects to {}, which answered 401 Unauthorized", authority(url)),
-                    (true, true) => "it answered 401 Unauthorized and does not say how to log in".to_owned(),
-                    (true, false) => format!("it answered 401 Unauthorized, and no login is known: cluster login {}", self.name),
+                    (false, _) => format!("it redirected to {}, which returned 401 Unauthorized", authority(url)),
+                    (true, true) => "it returned 401 Unauthorized without a supported authentication challenge".to_owned(),
+                    (true, false) => format!("it returned 401 Unauthorized and no credentials are stored; log in with: cluster login {}", self.name),
                 };
                 return Err(self.refused(reason).into());
             }
@@ -75,7 +78,7 @@ impl Registry {
         Ok(())
     }
 
-    /// The credentials that came with the call, or else the stored ones.
+    /// Returns the credentials that the caller passed, or else the stored ones.
     async fn login(&self) -> Result<Option<StoredLogin>, ImageError> {
         match (&self.credentials, &self.logins) {
             (None, Some(logins)) => logins(self.name.clone()).await.map_err(|reason| self.refused(reason)),
@@ -87,9 +90,9 @@ impl Registry {
     async fn token(&self, bearer: &Bearer, asking: &Url, login: Option<StoredLogin>) -> Result<HeaderValue, Failure> {
         let realm = self.token_server(&bearer.realm, asking, login.as_ref())?;
         let scope = match &bearer.scope {
-            // The repository may have another name behind a redirect.
+            // The repository may have a different name after a redirect.
             Some(scope) if asking.origin() != self.base.origin() => Some(scope.clone()),
-            // A login asks for no repository.
+            // A login check does not request access to a repository.
             _ if self.image.repository.is_empty() => None,
             _ => Some(format!("repository:{}:{}", self.image.repository, if self.is_push { "pull,push" } else { "pull" })),
         };
@@ -101,9 +104,9 @@ impl Registry {
         }
         let bytes = self.body(response, "its token", TOKEN_BYTES).await?;
         let token = serde_json::from_slice::<Token>(&bytes).ok().and_then(|token| token.token.or(token.access_token));
-        let token = token.ok_or_else(|| self.failed("its token server answered without a token".to_owned()))?;
+        let token = token.ok_or_else(|| self.failed("its token server returned no token".to_owned()))?;
         let header = HeaderValue::from_str(&format!("Bearer {token}"));
-        let mut header = header.map_err(|_| self.failed("its token is no text for a header".to_owned()))?;
+        let mut header = header.map_err(|_| self.failed("its token is not a valid HTTP header value".to_owned()))?;
         header.set_sensitive(true);
         Ok(header)
     }
@@ -129,22 +132,22 @@ impl Registry {
             credentials = credentials.filter(|_| next.origin() == url.origin());
             url = next;
         }
-        Err(self.failed(format!("its token server redirects more than {REDIRECTS} times")).into())
+        Err(self.failed(format!("its token server redirected more than {REDIRECTS} times")).into())
     }
 
-    /// Checks the token server that `asking` names.
+    /// Validates the token server that the server at `asking` specified.
     fn token_server(&self, realm: &str, asking: &Url, login: Option<&StoredLogin>) -> Result<Url, ImageError> {
         let shown: String = realm.chars().take(200).collect::<String>().escape_debug().to_string();
-        let url = Url::parse(realm).map_err(|_| self.failed(format!("it names `{shown}` as its token server, which is no URL")))?;
+        let url = Url::parse(realm).map_err(|_| self.failed(format!("its token server `{shown}` is not a valid URL")))?;
         let (server, registry) = (authority(&url), &self.name);
-        // Both ends of an insecure setup must be listed.
+        // For an insecure setup, both the registry and the token server must be listed as insecure.
         if url.origin() == asking.origin() || (!self.is_verified && is_insecure(&self.config.insecure, &url)) {
             return Ok(url);
         }
         let allow = format!("start each daemon with --registry-token-server {registry}={server}");
         if url.scheme() != "https" {
-            let advice = format!("if that is right, list both {registry} and {server} with --insecure-registry");
-            return Err(self.refused(format!("its token server `{shown}` is not encrypted; {advice}")));
+            let advice = format!("to allow this, list both {registry} and {server} with --insecure-registry");
+            return Err(self.refused(format!("its token server `{shown}` does not use HTTPS; {advice}")));
         }
         if login.is_none_or(|login| self.may_get_password(&url, login)) {
             return Ok(url);
@@ -153,7 +156,7 @@ impl Registry {
             return Ok(url);
         }
         let advice = if self.is_verified { format!("use `cluster login {registry}`, or {allow}") } else { allow };
-        Err(self.refused(format!("it wants the password sent to another host, `{shown}`; if that is right, {advice}")))
+        Err(self.refused(format!("it requires sending the password to another host, `{shown}`; to allow this, {advice}")))
     }
 
     fn may_get_password(&self, url: &Url, login: &StoredLogin) -> bool {
@@ -165,7 +168,8 @@ impl Registry {
     }
 }
 
-/// Whether a token server has the registry's host name or its parent domain, as in GitLab's two usual setups.
+/// Returns whether the token server is on the registry's host or on its parent domain, as in
+/// GitLab's two common setups.
 fn is_related(registry: &Url, server: &Url) -> bool {
     let parent =
         registry.domain().and_then(|domain| domain.split_once('.')).map(|(_, parent)| parent).filter(|parent| parent.contains('.'));

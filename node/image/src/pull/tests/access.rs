@@ -1,4 +1,4 @@
-//! Certificates, token servers on other hosts, and redirects to other registries.
+//! Tests for certificates, token servers on other hosts, and redirects to other registries.
 
 use rcgen::{BasicConstraints, Certificate, CertificateParams, IsCa, Issuer, KeyPair, PKCS_ECDSA_P256_SHA256};
 use rustls::pki_types::PrivateKeyDer;
@@ -17,7 +17,7 @@ struct Identity {
 }
 
 impl Identity {
-    /// A self-signed certificate that is marked as a CA, as `openssl req -x509` makes it.
+    /// Creates a self-signed certificate that is marked as a CA, as `openssl req -x509` does.
     fn self_signed(name: &str, last_year: i32) -> Self {
         let mut params = CertificateParams::new([name.to_owned(), "localhost".to_owned()]).unwrap();
         (params.is_ca, params.not_after) = (IsCa::Ca(BasicConstraints::Unconstrained), rcgen::date_time_ymd(last_year, 1, 1));
@@ -32,7 +32,7 @@ impl Identity {
         Self { certificate: params.signed_by(&key, &Issuer::from_params(&self.params, &self.key)).unwrap(), params, key }
     }
 
-    /// With `clients`, the server demands a client certificate from that CA.
+    /// Creates a TLS acceptor. If `clients` is set, it requires a client certificate from that CA.
     fn acceptor(&self, clients: Option<&Self>) -> Option<TlsAcceptor> {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let verifier = clients.map_or_else(WebPkiClientVerifier::no_client_auth, |authority| {
@@ -138,7 +138,7 @@ async fn a_verified_registry_may_have_its_token_server_on_another_port() {
     assert_eq!(host.store.log_in(&server.address, ann().unwrap()).await.unwrap(), None);
     host.store.pull(&server.image(":1"), ann(), |_| {}).await.unwrap();
     host.store.pull(&server.image(":1"), Some(("<token>".to_owned(), "r".to_owned())), |_| {}).await.unwrap();
-    assert!(host.error(&server).await.contains("its token server answered 401"));
+    assert!(host.error(&server).await.contains("its token server returned 401"));
 }
 
 #[tokio::test]

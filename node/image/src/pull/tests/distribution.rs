@@ -1,4 +1,5 @@
-//! Pulls from Debian's `docker-registry`, a real one, what another client has pushed there.
+//! Tests against a real registry, Debian's `docker-registry`, with images pushed by an independent
+//! client.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -9,7 +10,7 @@ use oci_client::secrets::RegistryAuth;
 use super::*;
 use crate::fixture::{config, gzip};
 
-/// A registry on loopback, over plain HTTP. It ends with the test.
+/// A plain HTTP registry on loopback that is killed when dropped.
 struct Registry {
     child: Child,
     address: String,
@@ -44,14 +45,14 @@ impl Registry {
         registry
     }
 
-    /// Until it accepts connections.
+    /// Waits until the registry accepts connections.
     async fn wait(&mut self) {
         loop {
             if tokio::net::TcpStream::connect(&self.address).await.is_ok() {
                 return;
             }
             if let Some(status) = self.child.try_wait().unwrap() {
-                panic!("docker-registry ended at once: {status}");
+                panic!("docker-registry exited during startup: {status}");
             }
             tokio::time::sleep(std::time::Duration::from_millis(10)).await;
         }
@@ -78,7 +79,7 @@ impl Registry {
 fn spawn(config: &Path) -> Child {
     let mut command = Command::new("docker-registry");
     command.arg("serve").arg(config).stdout(Stdio::null()).stderr(Stdio::null());
-    command.spawn().unwrap_or_else(|error| panic!("docker-registry does not start ({error}): install the Debian package docker-registry"))
+    command.spawn().unwrap_or_else(|error| panic!("failed to start docker-registry ({error}): install the Debian package docker-registry"))
 }
 
 #[tokio::test]
@@ -94,7 +95,8 @@ async fn what_another_client_pushed_is_pulled() {
     assert!(matches!(store.pull(&absent, None, |_| {}).await, Err(ImageError::NotFound { .. })));
 }
 
-/// The same tag with other content: the tag here still means the old image, the digest everywhere the new one.
+/// After a tag is pushed again, the local tag still resolves to the old image, and the new digest
+/// resolves to the new one.
 #[tokio::test]
 async fn a_tag_is_looked_up_and_pinned_content_is_found_and_pulled_by_its_digest() {
     let registry = Registry::start(None).await;
@@ -111,17 +113,17 @@ async fn a_tag_is_looked_up_and_pinned_content_is_found_and_pulled_by_its_digest
     assert_eq!((&new.digest, std::fs::read_to_string(new.layers[0].join("etc/motd")).unwrap().as_str()), (&digest, "two"));
     assert_eq!(store.resolve(&tag.to_string()).unwrap().id, old.id);
     drop(registry);
-    assert_eq!(store.ensure(&pinned.to_string()).await.unwrap().0, new, "no registry is asked for what is here");
+    assert_eq!(store.ensure(&pinned.to_string()).await.unwrap().0, new, "a local image needs no registry request");
     assert!(matches!(store.look_up(&tag).await, Err(ImageError::Unreachable { .. })));
     let imported = crate::fixture::docker_archive("own", &[layer("own")]);
     let own = store.import(std::io::Cursor::new(imported), None).await.unwrap().remove(0);
-    assert_eq!(store.look_up(&"own".parse().unwrap()).await.unwrap(), own.id, "what was imported is asked of no registry");
+    assert_eq!(store.look_up(&"own".parse().unwrap()).await.unwrap(), own.id, "an imported image needs no registry request");
     assert_eq!(store.resolve(&format!("own:latest@{}", own.id)), Some(own));
 }
 
 #[tokio::test]
 async fn a_registry_with_users_wants_the_right_password() {
-    // ann, secret
+    // The user is "ann" and the password is "secret".
     let registry = Registry::start(Some("ann:$2y$04$HHd08Pgs3q/N92VMv8HTnOSXq3w6jP5m.opTMEwnAQA/c.D5KddMy\n")).await;
     registry.push(&[layer("x")], &RegistryAuth::Basic("ann".to_owned(), "secret".to_owned())).await;
     let (_dir, store) = registry.store();
@@ -133,7 +135,8 @@ async fn a_registry_with_users_wants_the_right_password() {
     assert!(store.pull(&registry.image(), ann(), |_| {}).await.is_ok());
 }
 
-/// The first upload of the configuration breaks off, and the second takes longer than the store's timeout.
+/// The first upload of the configuration is interrupted, and the second takes longer than the stall
+/// timeout.
 #[tokio::test]
 async fn a_push_compresses_layers_and_continues_while_it_makes_progress() {
     let registry = Registry::start(None).await;

@@ -1,4 +1,4 @@
-//! Registries that refuse, fail for a moment or break connections, and mirrors of them.
+//! Tests for registries that deny requests, fail temporarily or drop connections, and for mirrors.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -14,7 +14,7 @@ async fn a_refusal_is_reported_with_its_status_and_cause() {
         let server = Server::start(move |_| explained(code, "the quota is used up")).await;
         let error = refusal(&server, ":1", None).await;
         let text = error.to_string();
-        assert!(!error.is_unreachable() && text.contains(&format!("answered {code}")) && text.contains(": the quota is used up"), "{text}");
+        assert!(!error.is_unreachable() && text.contains(&format!("returned {code}")) && text.contains(": the quota is used up"), "{text}");
         assert_eq!(server.manifests("HEAD"), attempts, "{code}");
     }
 }
@@ -94,5 +94,5 @@ async fn mirrors_are_tried_in_order_and_never_get_the_registrys_password() {
     drop(origin);
     tokio::task::yield_now().await;
     let error = store.look_up(&image).await.unwrap_err().to_string();
-    assert!(error.contains(&limited.address) && error.contains("429"), "the only response is the cause: {error}");
+    assert!(error.contains(&limited.address) && error.contains("429"), "the error should come from the only server that responded: {error}");
 }

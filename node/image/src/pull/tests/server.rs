@@ -1,4 +1,4 @@
-//! A small HTTP server whose answers a test decides, also dishonest ones.
+//! A small mock HTTP server whose responses, including invalid ones, are defined by the test.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -12,7 +12,7 @@ use crate::digest::Digest;
 use crate::fixture::Pieces;
 use crate::store::StoreConfig;
 
-/// A request that came in.
+/// A received request.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Request {
     pub(super) method: String,
@@ -23,15 +23,15 @@ pub(super) struct Request {
     pub(super) authorization: Option<String>,
 }
 
-/// An answer.
+/// A response to send.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Reply {
     pub(super) status: u16,
     pub(super) headers: Vec<(&'static str, String)>,
     pub(super) body: Vec<u8>,
-    /// Bytes that are announced but never sent.
+    /// The number of bytes that are included in `Content-Length` but never sent.
     pub(super) withheld: usize,
-    /// The body comes byte by byte, with long pauses.
+    /// Whether to send the body one byte at a time, with long pauses.
     pub(super) drips: bool,
 }
 
@@ -87,22 +87,22 @@ impl Server {
         self.requests.lock().unwrap().clone()
     }
 
-    /// How often something with this in its path was asked for.
+    /// Counts the requests whose path contains `part`.
     pub(super) fn count(&self, part: &str) -> usize {
         self.requests().iter().filter(|request| request.path.contains(part)).count()
     }
 
-    /// How often a manifest was requested with this method.
+    /// Counts the manifest requests with this method.
     pub(super) fn manifests(&self, method: &str) -> usize {
         self.requests().iter().filter(|request| request.method == method && request.path.contains("/manifests/")).count()
     }
 
-    /// Settings for a store that may speak plain HTTP to this server.
+    /// Returns a store configuration that allows plain HTTP to this server.
     pub(super) fn config(&self) -> StoreConfig {
         StoreConfig { insecure: vec![self.address.clone()], retry_pause: std::time::Duration::from_millis(1), ..StoreConfig::default() }
     }
 
-    /// A reference to `web` here, `suffix` being `:tag` or `@digest`.
+    /// Returns a reference to `web` on this server. `suffix` is `:tag` or `@digest`.
     pub(super) fn image(&self, suffix: &str) -> cluster_types::ImageRef {
         format!("{}/web{suffix}", self.address).parse().unwrap()
     }
@@ -153,7 +153,7 @@ async fn serve(
     stream.shutdown().await.ok()
 }
 
-/// An honest registry's answers for one image under every tag.
+/// Returns the handler of a well-behaved registry that serves one image under every tag.
 pub(super) fn registry(pieces: &Pieces) -> impl Fn(&Request) -> Reply + Send + Sync + Clone + use<> {
     let blobs: HashMap<_, _> =
         pieces.blobs.iter().chain([&pieces.manifest]).map(|blob| (Digest::of(blob).to_string(), blob.clone())).collect();
