@@ -1,7 +1,8 @@
-//! A registry without a cluster, to try clients on: `alone ADDRESS FOLDER [PASSWORD]`. What is pushed is forgotten at its end, but for its bytes.
-//! What nothing needs is collected every second. With `HASTE=60` an hour takes a minute.
+//! A standalone registry for testing clients: `alone ADDRESS DIRECTORY [PASSWORD]`. Only blobs
+//! persist after it exits; tags and repositories are kept in memory. Garbage collection runs every
+//! second. `HASTE=60` makes the clock run 60 times faster.
 
-#![expect(clippy::unwrap_used, clippy::print_stdout, reason = "for people and tests")]
+#![expect(clippy::unwrap_used, clippy::print_stdout, reason = "example program for manual use and tests")]
 
 #[path = "../tests/registry/memory.rs"]
 mod memory;
@@ -36,7 +37,7 @@ async fn main() {
     let registry = Arc::new(Registry::new(Arc::clone(&depot), cluster, Arc::clone(&clock)));
     let routes = registry.routes(Scheme::HTTP).merge(peers::routes(
         depot,
-        Box::new(|_, _| Box::pin(async { Err("there is nobody outside".to_owned()) })),
+        Box::new(|_, _| Box::pin(async { Err("there is no external registry".to_owned()) })),
         clock,
     ));
     let listener = TcpListener::bind(address).await.unwrap();

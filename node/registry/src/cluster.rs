@@ -1,5 +1,5 @@
-//! What the registry asks the cluster: who may do what, which manifests a repository has, and for content that is not on this node. The
-//! daemon answers it from the managers' state.
+//! The registry's interface to the cluster: authorization, repository metadata, and access to blobs
+//! on other nodes. The daemon implements it using the managers' state.
 
 use std::fmt;
 
@@ -7,61 +7,69 @@ use async_trait::async_trait;
 
 use crate::digest::Digest;
 
-/// See the module.
+/// The cluster-wide operations that the registry depends on.
 #[async_trait]
 pub trait Cluster: Send + Sync + 'static {
-    /// May this caller do that there? `None` stands for the registry as a whole: its repositories are listed (`Pull`), or somebody logs in
-    /// (`Enter`).
+    /// Checks that the caller may perform an action on a repository. `None` means the registry as a
+    /// whole, for listing repositories (`Pull`) or logging in (`Login`).
     async fn admit(&self, caller: &Caller, repository: Option<&Repository>, act: Act) -> Result<(), Refusal>;
 
-    /// The manifest that a tag or a digest means in this repository.
+    /// Returns the manifest that a tag or digest points to in this repository.
     async fn find(&self, repository: &Repository, wanted: &Wanted) -> Result<Option<Manifest>, Refusal>;
 
-    /// Makes a manifest known under its digest and these tags, in one step. Its bytes are in the depot, and so are its parts, or `fetch` has
-    /// found them. Returns when all of it is on enough disks and in the log.
+    /// Atomically records a manifest under its digest and these tags. The manifest must be in the
+    /// blob store, and so must its blobs unless `fetch` has found them. Returns once everything is
+    /// replicated to enough nodes and committed to the Raft log.
     async fn publish(&self, caller: &Caller, repository: &Repository, tags: &[String], manifest: Manifest) -> Result<(), Refusal>;
 
-    /// Forgets a tag, or a manifest with all its tags; whether there was one.
+    /// Deletes a tag, or a manifest with all its tags. Returns whether it existed.
     async fn withdraw(&self, caller: &Caller, repository: &Repository, wanted: &Wanted) -> Result<bool, Refusal>;
 
-    /// Up to `most` tags that come after this one, in the order of their bytes. None: there is no such repository.
+    /// Returns up to `most` tags that sort after `after` in byte order, or `None` if the repository
+    /// does not exist.
     async fn tags(&self, repository: &Repository, after: &str, most: usize) -> Result<Option<Vec<String>>, Refusal>;
 
-    /// Up to `most` repositories that come after this one, in the order of their bytes.
+    /// Returns up to `most` repositories that sort after `after` in byte order.
     async fn repositories(&self, after: &str, most: usize) -> Result<Vec<String>, Refusal>;
 
-    /// The manifests of this repository that name `subject` as theirs, in the order of their digests.
+    /// Returns the manifests in this repository whose subject is `subject`, ordered by digest.
     async fn referrers(&self, repository: &Repository, subject: &Digest) -> Result<Vec<Manifest>, Refusal>;
 
-    /// Finds content that this repository has, here or on another node, and sees to it that it stays there for an hour: a client that hears of it
-    /// will not send it. Its size. `None` as for `fetch`, which this does unless it is written better: it need not bring anything.
+    /// Finds a blob of this repository on any node, leases it there for an hour, and returns its
+    /// size. The lease is needed because a client does not upload a blob that is reported as
+    /// present. Returns `None` in the same cases as `fetch`. The default implementation calls
+    /// `fetch`, but the blob does not have to be downloaded.
     async fn hold(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, Refusal> {
         self.fetch(repository, digest).await
     }
 
-    /// Sees to it that the depot has content that this repository has, or gets it: its size as soon as it begins to arrive. `None` when no
-    /// manifest of the repository needs it and no other node holds it for the repository (a client may push to several), even if the depot has
-    /// it; or when nobody has it.
+    /// Makes a blob of this repository available in the local blob store, and returns its size as
+    /// soon as the download has started.
+    ///
+    /// Returns `None` if no node has the blob. Also returns `None`, even if the blob is stored
+    /// locally, if no manifest of the repository references it and no other node has leased it to
+    /// the repository (a client may push to several nodes).
     async fn fetch(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, Refusal>;
 }
 
-/// Who asks.
+/// The identity of a client.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub enum Caller {
-    /// Somebody without a password.
+    /// A client without credentials.
     #[default]
     Anyone,
-    /// Somebody who says who he is.
+    /// A client that sent credentials.
     Login {
-        /// What he calls himself.
+        /// The user name.
         name: String,
-        /// What he proves it with.
+        /// The password or token.
         password: String,
     },
 }
 
 impl Caller {
-    /// What tells him from others; empty without a login.
+    /// Returns the password, which distinguishes clients from each other, or an empty string for an
+    /// anonymous client.
     pub(crate) fn password(&self) -> &str {
         if let Self::Login { password, .. } = self { password } else { "" }
     }
@@ -76,30 +84,32 @@ impl fmt::Debug for Caller {
     }
 }
 
-/// What somebody wants to do.
+/// An action that requires authorization.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Act {
-    /// Log in. Old clients send a password only when `Anyone` was refused here with `Refusal::Login`, so that is right wherever a password can
-    /// be needed. They can still do without one what `Anyone` may do.
+    /// Log in. Old clients only send a password after an `Anonymous` request for this action fails
+    /// with `ClusterError::Unauthenticated`, so return that whenever a password might be needed.
+    /// Such clients can still do everything that `Anonymous` may do.
     Enter,
-    /// Read.
+    /// Read blobs, manifests and tags.
     Pull,
-    /// Add content, manifests and tags.
+    /// Add blobs, manifests and tags.
     Push,
-    /// Delete them.
+    /// Delete blobs, manifests and tags.
     Delete,
 }
 
-/// A repository: one of the cluster's own, or one of another registry that this one stands in for.
+/// A repository of the cluster, or of an external registry that this one mirrors.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Repository {
-    /// The other registry's host, such as `docker.io`: an image store that has this registry as its mirror sends it (`?ns=`).
+    /// The host of the mirrored registry, such as `docker.io`. Clients that use this registry as a
+    /// mirror send it in `?ns=`.
     pub mirrored: Option<String>,
-    /// Its name, checked.
+    /// The validated repository name.
     pub name: String,
 }
 
-/// One of another registry never looks like one of the cluster's own, whatever that is called.
+/// A mirrored repository is formatted so that it can never collide with a cluster repository.
 impl fmt::Display for Repository {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.mirrored {
@@ -109,12 +119,12 @@ impl fmt::Display for Repository {
     }
 }
 
-/// Which manifest somebody wants.
+/// A reference to a manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Wanted {
-    /// The one that has this tag now.
+    /// The manifest that this tag currently points to.
     Tag(String),
-    /// This one.
+    /// The manifest with this digest.
     Digest(Digest),
 }
 
@@ -127,35 +137,37 @@ impl fmt::Display for Wanted {
     }
 }
 
-/// What the cluster has to know of a manifest. Its bytes are content like any other, and annotations are read from there.
+/// The metadata of a manifest that the cluster records. The manifest itself, including its
+/// annotations, is stored as a blob.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Manifest {
-    /// Of its bytes.
+    /// The digest of the manifest.
     pub digest: Digest,
-    /// As it was pushed.
+    /// The media type that it was pushed with.
     pub media_type: String,
-    /// Of its bytes.
+    /// The size of the manifest in bytes.
     pub size: u64,
-    /// The part that says how to run it, of an image.
+    /// The digest of the image configuration, if any.
     pub config: Option<Digest>,
-    /// The content that it needs, each once: configuration and layers, or the manifests of an index.
+    /// The digest and size of each distinct blob that it references: the configuration and layers,
+    /// or the manifests of an index.
     pub parts: Vec<(Digest, u64)>,
-    /// The manifest that it says something about. It need not exist.
+    /// The manifest that this one refers to, which does not have to exist.
     pub subject: Option<Digest>,
-    /// What it is, when it is no image.
+    /// The artifact type, for content other than images.
     pub artifact_type: Option<String>,
 }
 
-/// Why the cluster does not do something.
+/// An error from a cluster operation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The caller has to say who he is, or has not proved it.
-    #[error("log in first: `docker login` with a token as the password (`cluster registry token`)")]
+    /// The caller's credentials are missing or invalid.
+    #[error("authentication required: run `docker login` with a token from `cluster registry token` as the password")]
     Login,
-    /// He may not do that.
+    /// The caller is not allowed to perform the action.
     #[error("{0}")]
     Denied(String),
-    /// The cluster cannot do that now.
+    /// The cluster is temporarily unable to handle the request.
     #[error("{0}")]
     Unavailable(String),
 }

@@ -1,8 +1,10 @@
-//! Packed content by digest: layers, configurations and manifests, byte for byte as they came, in one folder of this node.
+//! A node's content-addressed store for layers, configurations and manifests, which are kept
+//! exactly as they were received.
 //!
-//! It knows neither images nor tags. Who knows them says what is needed (`collect`); what a client was promised stays besides. Nothing is to
-//! be seen before it is whole and on the disk, except for who reads what is still arriving. A kill at any moment loses nothing that was
-//! acknowledged.
+//! The store has no notion of images or tags. The caller specifies which blobs are still referenced
+//! (`collect_garbage`), and leased blobs are kept as well. A blob only becomes visible once it is
+//! complete and synced, except to readers that follow a download in progress. Acknowledged data
+//! survives a kill at any point.
 
 mod arrival;
 mod blob;
@@ -29,44 +31,45 @@ pub use error::DepotError;
 pub use promise::PROMISE;
 use uploads::Uploads;
 
-/// See the module.
+/// The blobs, leases and uploads in one directory.
 pub struct Depot {
     disk: Arc<Disk>,
     arrivals: Arrivals,
     uploads: Uploads,
 }
 
-/// What a collection removed.
+/// The result of a garbage collection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Collected {
-    /// How many blobs.
+    /// The number of deleted blobs.
     pub blobs: usize,
-    /// Their bytes.
+    /// Their total size in bytes.
     pub bytes: u64,
 }
 
 impl Depot {
-    /// Opens the folder, which it makes when it is not there. Only one process may do that at a time.
+    /// Opens the store, creating its directory if necessary. Only one process may have it open at a
+    /// time.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on a disk error.
     pub fn open(folder: impl Into<PathBuf>) -> Result<Self, DepotError> {
-        let open = DepotError::io("opening the depot");
+        let open = DepotError::io("opening the blob store");
         let disk = Arc::new(Disk::open(folder.into()).map_err(&open)?);
         let uploads = Uploads::open(Arc::clone(&disk)).map_err(&open)?;
         Ok(Self { disk, arrivals: Arrivals::default(), uploads })
     }
 
-    /// Content to read, when it is here or arriving.
+    /// Opens a blob for reading, if it is stored or being downloaded.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on a disk error.
     pub async fn read(&self, digest: &Digest) -> Result<Option<Blob>, DepotError> {
         if let Some(arriving) = self.arrivals.read(digest) {
             return Ok(Some(arriving));
         }
         let path = self.disk.blob(digest);
-        on_a_thread("opening content", move || match File::open(path) {
+        on_a_thread("opening a blob", move || match File::open(path) {
             Ok(file) => file.metadata().map(|metadata| Some(Blob::new(Arc::new(file), metadata.len(), None))),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
@@ -74,11 +77,13 @@ impl Depot {
         .await
     }
 
-    /// Stores content whose digest and size are known before it comes; it can be read meanwhile. It is held for an hour, whoever needs it.
-    /// Returns when it is safe. While somebody else brings the same, his is waited for and the stream is left alone.
+    /// Stores a blob whose digest and size are known in advance, and leases it for an hour. It can
+    /// be read while it is being received. Returns once it is synced to disk. If the same blob is
+    /// already being downloaded, waits for that download and leaves `stream` unread.
     ///
     /// # Errors
-    /// When it is something else, stops coming, or the disk is full or fails. Nothing of it stays then.
+    /// Fails if the content does not match, the stream fails, or the disk is full or fails. The
+    /// partial blob is deleted.
     pub async fn receive<S, E>(&self, digest: &Digest, size: u64, stream: S, now: Timestamp) -> Result<(), DepotError>
     where
         S: Stream<Item = Result<Bytes, E>> + Send,
@@ -90,10 +95,10 @@ impl Depot {
         self.arrivals.receive(&self.disk, (digest, size), stream, now).await
     }
 
-    /// As [`Depot::receive`], in the background: returns as soon as the content can be read.
+    /// Runs [`BlobStore::receive`] in the background and returns as soon as the blob can be read.
     ///
     /// # Errors
-    /// When it ends before that.
+    /// Fails if the download fails before that.
     pub async fn bring<S, E>(self: &Arc<Self>, digest: &Digest, size: u64, stream: S, now: Timestamp) -> Result<(), DepotError>
     where
         S: Stream<Item = Result<Bytes, E>> + Send + 'static,
@@ -113,11 +118,11 @@ impl Depot {
         }
     }
 
-    /// Takes over a file whose content is known to have this digest, and holds it for an hour. A file on another file system is copied.
-    /// Blocks.
+    /// Moves a file that is known to have this digest into the store, and leases it for an hour. A
+    /// file on another file system is copied. This function blocks.
     ///
     /// # Errors
-    /// When the disk fails or is too full for the copy.
+    /// Fails on a disk error, or if there is no space for the copy.
     pub fn adopt(&self, path: &Path, digest: &Digest, now: Timestamp) -> Result<(), DepotError> {
         let keep = |path: &Path| self.disk.keep(&File::open(path)?, path, digest, || self.disk.promise(digest, "", now));
         let kept = keep(path).or_else(|error| {
@@ -130,20 +135,21 @@ impl Depot {
             let copy = self.disk.arriving();
             fs::copy(path, &copy).and_then(|_| keep(&copy)).inspect_err(|_| drop(fs::remove_file(&copy)))
         });
-        kept.map_err(DepotError::io("taking content over"))
+        kept.map_err(DepotError::io("importing a blob"))
     }
 
-    /// Promises a repository that this content stays for an hour; whether it is here or arriving.
+    /// Leases a blob to a repository for an hour. Returns whether the blob is stored or being
+    /// downloaded.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on a disk error.
     pub async fn hold(&self, digest: &Digest, repository: &str, now: Timestamp) -> Result<bool, DepotError> {
         self.promise(digest, repository, now, self.arrivals.read(digest).is_some()).await
     }
 
     async fn promise(&self, digest: &Digest, repository: &str, now: Timestamp, is_arriving: bool) -> Result<bool, DepotError> {
         let (disk, digest, repository) = (Arc::clone(&self.disk), digest.clone(), repository.to_owned());
-        on_a_thread("promising content", move || {
+        on_a_thread("leasing a blob", move || {
             let _door = disk.close_door();
             let is_here = is_arriving || disk.blob(&digest).try_exists()?;
             Ok(is_here && disk.promise(&digest, &repository, now).map(|()| true)?)
@@ -151,73 +157,75 @@ impl Depot {
         .await
     }
 
-    /// Whether a promise to this repository holds.
+    /// Returns whether this repository has an unexpired lease on the blob.
     pub fn is_held(&self, digest: &Digest, repository: &str, now: Timestamp) -> bool {
         self.disk.is_promised_to(digest, repository, now)
     }
 
-    /// Whether anybody counts on this content now.
+    /// Returns whether the blob has any unexpired lease.
     pub fn is_promised(&self, digest: &Digest, now: Timestamp) -> bool {
         !self.disk.promised_to(digest, now).is_empty()
     }
 
-    /// The repositories to which this content is promised.
+    /// Returns the repositories that have a lease on the blob.
     pub fn holders(&self, digest: &Digest, now: Timestamp) -> Vec<String> {
         self.disk.promised_to(digest, now).into_iter().filter(|repository| !repository.is_empty()).collect()
     }
 
-    /// Takes a promise back; whether there was one.
+    /// Releases a lease. Returns whether it existed.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on a disk error.
     pub fn release(&self, digest: &Digest, repository: &str) -> Result<bool, DepotError> {
-        self.disk.take_back(digest, repository).map_err(DepotError::io("taking a promise back"))
+        self.disk.take_back(digest, repository).map_err(DepotError::io("releasing a blob lease"))
     }
 
-    /// Whether the disk is nearly full, so that what can go should.
+    /// Returns whether the disk is nearly full, so that unneeded blobs should be deleted.
     pub fn is_short(&self) -> bool {
         self.disk.is_short()
     }
 
-    /// Whether so many bytes that another node sends leave this host enough for itself: whoever took one over must not fill all disks.
+    /// Returns whether there is space for `bytes` from another node. A larger reserve applies, so
+    /// that a compromised node cannot fill every disk.
     pub fn has_spare(&self, bytes: u64) -> bool {
         self.disk.has_spare(bytes)
     }
 
-    /// Whether so many more bytes would be taken at all.
+    /// Returns whether there is space for another `bytes`.
     #[must_use]
     pub fn has_room(&self, bytes: u64) -> bool {
         self.disk.has_room(bytes).unwrap_or(true)
     }
 
-    /// All that is here whole, with its size.
+    /// Returns the digest and size of every complete blob.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on a disk error.
     pub async fn content(&self) -> Result<Vec<(Digest, u64)>, DepotError> {
         let disk = Arc::clone(&self.disk);
-        on_a_thread("listing content", move || disk.blobs()).await
+        on_a_thread("listing blobs", move || disk.blobs()).await
     }
 
-    /// Deletes what is neither needed nor promised, uploads that were left (for a day, while there is room), and promises that have ended. Blocks.
+    /// Deletes blobs that are neither needed nor leased, abandoned uploads (after a day, or sooner
+    /// if the disk is full) and expired leases. This function blocks.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on a disk error.
     pub fn collect(&self, needed: impl Fn(&Digest) -> bool, now: Timestamp) -> Result<Collected, DepotError> {
         self.uploads.clear(now);
         let mut collected = Collected::default();
-        for (digest, size) in self.disk.blobs().map_err(DepotError::io("listing content"))? {
-            if !needed(&digest) && self.delete(&digest, now).map_err(DepotError::io("deleting content"))? {
+        for (digest, size) in self.disk.blobs().map_err(DepotError::io("listing blobs"))? {
+            if !needed(&digest) && self.delete(&digest, now).map_err(DepotError::io("deleting a blob"))? {
                 collected.blobs += 1;
                 collected.bytes += size;
             }
         }
         let _door = self.disk.close_door();
-        self.disk.clear_promises(now).map_err(DepotError::io("forgetting promises"))?;
+        self.disk.clear_promises(now).map_err(DepotError::io("removing expired blob leases"))?;
         Ok(collected)
     }
 
-    /// Deletes what nobody was promised; whether it did.
+    /// Deletes a blob unless it is leased. Returns whether it was deleted.
     fn delete(&self, digest: &Digest, now: Timestamp) -> io::Result<bool> {
         let gone = {
             let _door = self.disk.close_door();
@@ -225,7 +233,7 @@ impl Depot {
                 return Ok(false);
             }
             match self.disk.remove(digest) {
-                // Another collection was faster.
+                // A concurrent garbage collection has already deleted it.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
                 gone => gone?,
             }
@@ -233,26 +241,28 @@ impl Depot {
         fs::remove_file(gone).map(|()| true)
     }
 
-    /// Begins an upload for somebody; its name.
+    /// Starts an upload for a client and returns the upload ID.
     ///
     /// # Errors
-    /// When there are too many, or too many of his, or the disk is full or fails.
+    /// Fails if there are too many uploads in total or for this client, or if the disk is full or
+    /// fails.
     pub fn begin(&self, client: &str, now: Timestamp) -> Result<String, DepotError> {
         self.uploads.begin(client, now)
     }
 
-    /// Where an upload goes on.
+    /// Returns the offset at which an upload continues.
     ///
     /// # Errors
-    /// When there is none of this name.
+    /// Fails if the upload does not exist.
     pub fn offset(&self, upload: &str) -> Result<u64, DepotError> {
         self.uploads.offset(upload)
     }
 
-    /// Adds what comes to an upload, and says how long it is then. What came before a stream broke stays.
+    /// Appends a stream to an upload and returns the new length. If the stream fails, the data
+    /// received so far is kept.
     ///
     /// # Errors
-    /// When it should begin at `at` and the upload goes on elsewhere; when the stream breaks, or the disk is full or fails.
+    /// Fails if `at` is not the current offset, the stream fails, or the disk is full or fails.
     pub async fn append<S, E>(&self, upload: &str, at: Option<u64>, stream: S) -> Result<u64, DepotError>
     where
         S: Stream<Item = Result<Bytes, E>> + Send,
@@ -261,24 +271,24 @@ impl Depot {
         self.uploads.append(upload, at, stream).await
     }
 
-    /// Makes an upload content, which is promised to a repository; its size.
+    /// Completes an upload, leases the blob to a repository, and returns its size.
     ///
     /// # Errors
-    /// When it has another digest (it is gone then), or the disk fails.
+    /// Fails on a disk error, or if the digest does not match, in which case the upload is deleted.
     pub async fn finish(&self, upload: &str, digest: &Digest, repository: &str, now: Timestamp) -> Result<u64, DepotError> {
         self.uploads.finish(upload, digest, repository, now).await
     }
 
-    /// Forgets an upload.
+    /// Cancels an upload.
     ///
     /// # Errors
-    /// When there is none of this name.
+    /// Fails if the upload does not exist.
     pub fn cancel(&self, upload: &str) -> Result<(), DepotError> {
         self.uploads.cancel(upload)
     }
 }
 
-/// Does what blocks where it holds nobody up.
+/// Runs blocking disk I/O outside the async worker threads.
 async fn on_a_thread<T: Send + 'static>(
     what: &'static str,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,

@@ -1,30 +1,30 @@
-//! Digests of content: `sha256:` or `sha512:` and their hexadecimal digits. The only way to one is through the check or a hash, so that a
-//! digest is safe to use as a file name.
+//! Content digests: `sha256:` or `sha512:` followed by hexadecimal digits. Every [`Digest`] is
+//! either validated or computed, so it is safe to use as a file name.
 
 use std::fmt;
 use std::str::FromStr;
 
 use sha2::{Digest as _, Sha256, Sha512};
 
-/// How content was hashed.
+/// A digest algorithm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Algorithm {
-    /// SHA-256, which nearly all use.
+    /// SHA-256, which almost all clients use.
     Sha256,
     /// SHA-512.
     Sha512,
 }
 
-/// The digest of some content.
+/// A validated content digest.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Digest {
     algorithm: Algorithm,
     hex: Box<str>,
 }
 
-/// A text that is no digest.
+/// The error for a string that is not a valid digest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is no digest: it has to be `sha256:` and 64, or `sha512:` and 128 lower-case hexadecimal digits")]
+#[error("invalid digest `{0}`: expected `sha256:` with 64 or `sha512:` with 128 lowercase hexadecimal digits")]
 pub struct InvalidDigest(String);
 
 /// A hash that is being computed.
@@ -35,10 +35,10 @@ pub(crate) enum Hash {
 }
 
 impl Algorithm {
-    /// All that are known.
+    /// All supported algorithms.
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
-    /// As it stands before the digits.
+    /// Returns the name that prefixes a digest.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -63,7 +63,7 @@ impl Algorithm {
 }
 
 impl Digest {
-    /// The digest of these bytes.
+    /// Computes the digest of `bytes`.
     #[must_use]
     pub fn of(algorithm: Algorithm, bytes: &[u8]) -> Self {
         let mut hash = algorithm.begin();
@@ -71,13 +71,13 @@ impl Digest {
         hash.end()
     }
 
-    /// How it was made.
+    /// Returns the digest's algorithm.
     #[must_use]
     pub fn algorithm(&self) -> Algorithm {
         self.algorithm
     }
 
-    /// Its digits: a safe file name.
+    /// Returns the hexadecimal digits, which are safe to use as a file name.
     #[must_use]
     pub fn hex(&self) -> &str {
         &self.hex

@@ -1,5 +1,5 @@
-//! The port of a registry: connections, one by one, each with a bound in memory and in time. Whoever serves it says how a connection becomes a
-//! private one, if it does, and what is served there.
+//! Accepts the registry's TCP connections and limits their number, memory and idle time. The caller
+//! supplies the handshake, such as TLS, and the routes.
 
 use std::collections::HashMap;
 use std::io;
@@ -20,18 +20,21 @@ use tokio::sync::Semaphore;
 use tokio::time::{Sleep, sleep, timeout};
 use tower::ServiceExt as _;
 
-/// Connections at the same time; others wait until they are accepted.
+/// The maximum number of concurrent connections. Further clients wait in the listen backlog.
 const CONNECTIONS: usize = 1024;
-/// Of them, those that one address may have. More are closed at once.
+/// The maximum number of connections from one IP address. Further connections are closed
+/// immediately.
 const OF_ONE: usize = 256;
-/// How long a client may take to say what it wants, also after its last answer, and how long it may read nothing of an answer.
+/// The timeout for the handshake, for receiving request headers (also on an idle connection), and
+/// for a stalled write.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Bytes of a request's head, and of a body that are read at once.
+/// The read buffer size, which also limits the size of request headers.
 const HEAD: usize = 64 << 10;
-/// After a failed accept: the process may have no descriptor left.
+/// The delay after a failed accept, which may mean that the process is out of file descriptors.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Serves for as long as it is awaited. `greet` does what comes before the first request, such as TLS, and says what there is for whoever came.
+/// Serves connections until the future is dropped. `greet` performs the handshake, such as TLS, and
+/// returns the routes for that client.
 pub async fn serve<G, F, S>(listener: TcpListener, greet: G)
 where
     G: Fn(TcpStream) -> F,
@@ -44,12 +47,13 @@ where
         while connections.try_join_next().is_some() {}
         let (stream, address) = match listener.accept().await {
             Ok((stream, address)) => {
-                // The end of an answer is not held back until the client has confirmed its beginning.
+                // Disable Nagle's algorithm, which would delay the end of a response until the
+                // client acknowledges its start.
                 let _ = stream.set_nodelay(true);
                 (stream, address)
             }
             Err(error) => {
-                tracing::debug!(%error, "the registry's port accepts nothing");
+                tracing::debug!(%error, "the registry failed to accept a connection");
                 sleep(PAUSE).await;
                 continue;
             }
@@ -58,7 +62,8 @@ where
         let greeting = greet(stream);
         connections.spawn(async move {
             if let Ok(Ok((stream, routes))) = timeout(PATIENCE, greeting).await {
-                // Who is slow or gone gets no answer: there is nobody to tell.
+                // Ignore errors from slow or disconnected clients, because no response can be sent
+                // to them.
                 let _ = converse(stream, routes).await;
             }
             drop((place, guest));
@@ -73,10 +78,10 @@ async fn converse(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, 
     connection.serve_connection(TokioIo::new(Patient { stream, stuck: None }), service).await
 }
 
-/// How many connections each address has.
+/// The number of open connections from each address.
 type Guests = Mutex<HashMap<IpAddr, usize>>;
 
-/// One of them.
+/// A guard that counts one connection against its address.
 struct Guest(Arc<Guests>, IpAddr);
 
 impl Guest {
@@ -102,7 +107,7 @@ impl Drop for Guest {
     }
 }
 
-/// A connection that breaks when the other side reads nothing for too long.
+/// A stream whose writes fail if the peer stops reading for too long.
 struct Patient<S> {
     stream: S,
     stuck: Option<Pin<Box<Sleep>>>,

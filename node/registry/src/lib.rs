@@ -1,9 +1,11 @@
-//! The registry that every node of the cluster answers on, and the packed content behind it.
+//! The OCI registry that runs on every node, and its blob store.
 //!
-//! `Depot` keeps content by digest on this node's disk. `Registry` speaks the distribution API over it, with docker, podman, containerd and
-//! image stores of other nodes; what it cannot know itself it asks of a `Cluster`. Between nodes content goes through `peers`.
+//! `BlobStore` stores blobs by digest on this node's disk. `Registry` serves the distribution API
+//! on top of it to Docker, Podman, containerd and the image stores of other nodes, and gets
+//! cluster-wide state from a `Cluster`. Nodes exchange blobs through `peers`.
 //!
-//! It knows no services, no containers and no log, and deletes nothing by itself.
+//! This crate does not depend on services, containers or the Raft log, and only deletes blobs when
+//! its caller runs garbage collection.
 
 pub mod cluster;
 pub mod depot;

@@ -1,5 +1,5 @@
-//! What a manifest says of itself. It is kept byte for byte; this reads what the registry has to know of it, and refuses what two readers could
-//! take for two things.
+//! Parses the manifest metadata that the registry needs, and rejects ambiguous manifests. The
+//! manifest itself is stored unchanged.
 
 use std::collections::BTreeMap;
 
@@ -8,24 +8,25 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::Manifest;
 use crate::digest::{Algorithm, Digest};
 
-/// Bytes that a manifest may have: as many as the specification asks for.
+/// The maximum size of a manifest, as recommended by the specification.
 pub(crate) const LARGEST: usize = 4 << 20;
-/// Parts that it may have. Images have up to 127 layers.
+/// The maximum number of distinct blobs that a manifest may reference. Images have up to 127
+/// layers.
 const PARTS: usize = 1024;
-/// Characters of the name of a type.
+/// The maximum length of a media type.
 const TYPE: usize = 255;
-/// The type of a list of manifests.
+/// The media type of an OCI image index.
 pub(crate) const INDEX: &str = "application/vnd.oci.image.index.v1+json";
-/// The type of an image's manifest.
+/// The media type of an OCI image manifest.
 const IMAGE: &str = "application/vnd.oci.image.manifest.v1+json";
 
-/// A manifest that was read, and what of it has to be there.
+/// A parsed manifest, with the details needed to check its references.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Read {
     pub(crate) manifest: Manifest,
-    /// The parts are manifests.
+    /// Whether the referenced blobs are manifests.
     pub(crate) is_index: bool,
-    /// Those that may be missing: they are to be had elsewhere.
+    /// The referenced blobs that have external URLs and may therefore be missing.
     pub(crate) elsewhere: Vec<Digest>,
 }
 
@@ -53,7 +54,7 @@ struct Descriptor {
     urls: Option<Vec<String>>,
 }
 
-/// What a list of referrers says of one.
+/// An entry in a referrers list.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Referrer {
@@ -67,7 +68,7 @@ pub(crate) struct Referrer {
 }
 
 impl Referrer {
-    /// `bytes` are the manifest's own.
+    /// Creates an entry. `bytes` is the raw manifest, which provides the annotations.
     pub(crate) fn new(manifest: Manifest, bytes: &[u8]) -> Self {
         let annotations = serde_json::from_slice::<Document>(bytes).ok().and_then(|document| document.annotations);
         let Manifest { digest, media_type, size, artifact_type, .. } = manifest;
@@ -76,10 +77,11 @@ impl Referrer {
 }
 
 impl Manifest {
-    /// Reads one that this host made or took in. An OCI document may leave out its media type.
+    /// Parses a manifest that was built or imported on this host. An OCI document may omit its
+    /// media type.
     ///
     /// # Errors
-    /// Why a registry would refuse it.
+    /// Returns the reason why the registry would reject the manifest.
     pub fn of(bytes: &[u8]) -> Result<Self, String> {
         let untyped = serde_json::from_slice::<Document>(bytes).ok().filter(|document| document.media_type.is_none());
         let inferred = untyped.map(|document| if document.manifests.is_some() { INDEX } else { IMAGE });
@@ -87,19 +89,19 @@ impl Manifest {
     }
 }
 
-/// Reads what was pushed as `media_type`.
+/// Parses a manifest that was pushed with the content type `media_type`.
 pub(crate) fn read(bytes: &[u8], digest: Digest, media_type: Option<&str>) -> Result<Read, String> {
-    let document: Document = serde_json::from_slice(bytes).map_err(|error| format!("it is not the JSON of a manifest: {error}"))?;
+    let document: Document = serde_json::from_slice(bytes).map_err(|error| format!("cannot parse its JSON: {error}"))?;
     let pushed_as = media_type.and_then(|text| text.split(';').next()).map(str::trim);
     let media_type = check_type(document.check(pushed_as)?)?;
     let (mut parts, mut elsewhere) = (BTreeMap::new(), Vec::new());
     for part in document.parts() {
-        let digest: Digest = part.digest.parse().map_err(|error| format!("one of its parts: {error}"))?;
+        let digest: Digest = part.digest.parse().map_err(|error| format!("one of its descriptors: {error}"))?;
         if parts.insert(digest.clone(), part.size).is_some_and(|size| size != part.size) {
-            return Err(format!("it gives {digest} two sizes"));
+            return Err(format!("it lists {digest} with two different sizes"));
         }
         if parts.len() > PARTS {
-            return Err(format!("it has more than {PARTS} parts"));
+            return Err(format!("it references more than {PARTS} blobs"));
         }
         elsewhere.extend(part.urls.as_ref().filter(|urls| !urls.is_empty()).map(|_| digest));
     }
@@ -121,28 +123,28 @@ pub(crate) fn read(bytes: &[u8], digest: Digest, media_type: Option<&str>) -> Re
     Ok(Read { manifest, is_index: document.manifests.is_some(), elsewhere })
 }
 
-/// The name of a type goes into headers and into the log.
+/// Validates a media type, because it is written to HTTP headers and the Raft log.
 fn check_type(name: &str) -> Result<String, String> {
     if name.len() <= TYPE && name.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Ok(name.to_owned());
     }
     let shown: String = name.chars().take(TYPE).flat_map(char::escape_debug).collect();
-    Err(format!("`{shown}` is no type: up to {TYPE} characters of ASCII"))
+    Err(format!("invalid media type `{shown}`: expected up to {TYPE} printable ASCII characters"))
 }
 
 impl Document {
-    /// Its type, when it is one thing alone.
+    /// Checks that the document is unambiguous and returns its media type.
     fn check<'a>(&'a self, pushed_as: Option<&'a str>) -> Result<&'a str, String> {
         if self.schema_version == Some(1) {
-            return Err("it has the form of 2015 (schema 1), which names no sizes: push it with a newer client".to_owned());
+            return Err("schema version 1 is not supported because it has no blob sizes; push the image with a newer client".to_owned());
         }
         if self.manifests.is_some() && (self.layers.is_some() || self.config.is_some()) {
-            return Err("it is an image and an index at the same time".to_owned());
+            return Err("it has the fields of both an image manifest and an index".to_owned());
         }
         match (pushed_as, self.media_type.as_deref().filter(|own| !own.is_empty())) {
-            (Some(pushed), Some(own)) if pushed != own => Err(format!("it was pushed as {pushed}, but says that it is {own}")),
+            (Some(pushed), Some(own)) if pushed != own => Err(format!("it was pushed as {pushed}, but its media type is {own}")),
             (Some(known), _) | (None, Some(known)) => Ok(known),
-            (None, None) => Err("nothing says what it is: send a `Content-Type`".to_owned()),
+            (None, None) => Err("it has no media type; send a `Content-Type` header".to_owned()),
         }
     }
 
@@ -151,7 +153,7 @@ impl Document {
         self.config.iter().chain(lists.into_iter().flatten().flatten())
     }
 
-    /// An image that does not say what it is, is what its configuration is.
+    /// Returns the artifact type, which defaults to the media type of the configuration.
     fn artifact_type(&self) -> Option<&str> {
         let own = self.artifact_type.as_deref().filter(|own| !own.is_empty());
         own.or_else(|| self.config.as_ref()?.media_type.as_deref()).filter(|own| !own.is_empty())

@@ -1,4 +1,5 @@
-//! Bodies come from strangers: who sends nothing, or a byte now and then, holds a connection for a while and not for ever.
+//! Timeouts for HTTP bodies, so that an untrusted peer cannot hold a connection indefinitely by
+//! sending nothing or very little.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -8,12 +9,12 @@ use futures::stream::unfold;
 use futures::{Stream, StreamExt as _};
 use tokio::time::{Instant, timeout};
 
-/// How long nothing may come.
+/// The maximum time without receiving data.
 const SILENCE: Duration = Duration::from_secs(60);
-/// Bytes that have to come in a second, on average. What was asked of a client before is forgiven for `SILENCE`.
+/// The minimum average transfer rate. The first `IDLE_TIMEOUT` of a transfer is not counted.
 const PACE: u64 = 1024;
 
-/// The same stream, which ends with an error when it is too slow.
+/// Wraps a stream so that it ends with an error if it stalls or is too slow.
 pub(crate) fn patiently<S, E>(stream: S) -> impl Stream<Item = Result<Bytes, String>> + Send
 where
     S: Stream<Item = Result<Bytes, E>> + Send,
@@ -27,10 +28,10 @@ where
         let piece = match timeout(SILENCE, stream.next()).await {
             Ok(None) => return None,
             Ok(Some(piece)) => piece.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("nothing came for {} s", SILENCE.as_secs())),
+            Err(_) => Err(format!("no data was received for {} s", SILENCE.as_secs())),
         };
         length += piece.as_ref().map_or(0, |piece| piece.len() as u64);
-        let piece = piece.and_then(|piece| if is_fast(began.elapsed(), length) { Ok(piece) } else { Err("it came too slowly".to_owned()) });
+        let piece = piece.and_then(|piece| if is_fast(began.elapsed(), length) { Ok(piece) } else { Err("the transfer was too slow".to_owned()) });
         let goes_on = piece.is_ok();
         Some((piece, (stream, length, goes_on)))
     })

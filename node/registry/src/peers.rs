@@ -1,5 +1,6 @@
-//! Content between nodes: what is in the depot or arriving there, with nothing asked of anybody else, and content that another node wants to have
-//! here. The daemon serves it to nodes of its cluster alone. The other side is `peers::client`.
+//! The HTTP endpoints through which nodes read and replicate each other's blobs, including blobs
+//! that are still being downloaded. The daemon only serves them to nodes of its cluster. The client
+//! is in `peers::client`.
 
 pub mod client;
 
@@ -20,7 +21,8 @@ use crate::registry::Clock;
 use crate::registry::content::{BINARY, send};
 use crate::registry::fault::Fault;
 
-/// Sees to it that content of this size, which no node has, begins to arrive in the depot. Why it does not, for people.
+/// A callback that starts downloading a blob of the given size, which no node has, into the blob
+/// store. Its error is a message for users.
 pub type Bring = Box<dyn Fn(Digest, u64) -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 
 struct Peers {
@@ -29,13 +31,16 @@ struct Peers {
     clock: Clock,
 }
 
-/// What a server serves to other nodes: `/depot/DIGEST`.
+/// Returns the routes for other nodes: `/depot/DIGEST`.
 pub fn routes(depot: Arc<Depot>, bring: Bring, clock: Clock) -> Router {
     Router::new().route("/depot/{digest}", get(read).put(store)).with_state(Arc::new(Peers { depot, bring, clock }))
 }
 
-/// Sends content, or says what it is like and holds it for an hour: who asks that has told somebody that it is there. With `for=REPOSITORY` only
-/// what that was promised counts, with `whole` only what has arrived. With `bring=SIZE` it is fetched when it is not here.
+/// Handles GET and HEAD for a blob. HEAD also leases it for an hour, because the calling node will
+/// report it to a client as present.
+///
+/// With `for=REPOSITORY`, the blob must be leased to that repository. With `whole`, it must be
+/// complete. With `bring=SIZE`, it is fetched if it is missing.
 async fn read(State(peers): State<Arc<Peers>>, Path(digest): Path<String>, request: Request) -> Result<Response, Fault> {
     let (digest, request, now) = (parse(&digest)?, request.into_parts().0, (peers.clock)());
     let missing = || Fault::new(StatusCode::NOT_FOUND, "BLOB_UNKNOWN", format!("{digest} is not on this node"));
@@ -45,7 +50,7 @@ async fn read(State(peers): State<Arc<Peers>>, Path(digest): Path<String>, reque
         && peers.depot.read(&digest).await?.is_none()
     {
         let brought = (peers.bring)(digest.clone(), size).await;
-        // Where this disk may be the cause, another node is worth asking.
+        // If this node's disk may be the cause, the caller should try another node.
         let status = if peers.depot.has_spare(size) { StatusCode::BAD_GATEWAY } else { StatusCode::INSUFFICIENT_STORAGE };
         brought.map_err(|reason| Fault::new(status, "UNAVAILABLE", reason))?;
     }
@@ -64,11 +69,11 @@ async fn read(State(peers): State<Arc<Peers>>, Path(digest): Path<String>, reque
     Ok(send(&request, blob, &digest, BINARY))
 }
 
-/// Answers when it is safe.
+/// Stores a blob, and responds once it is synced to disk.
 async fn store(State(peers): State<Arc<Peers>>, Path(digest): Path<String>, request: Request) -> Result<Response, Fault> {
     let digest = parse(&digest)?;
     let length = request.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-    let unknown = || Fault::new(StatusCode::LENGTH_REQUIRED, "SIZE_INVALID", "content comes with its length");
+    let unknown = || Fault::new(StatusCode::LENGTH_REQUIRED, "SIZE_INVALID", "the Content-Length header is required");
     let length = length.ok_or_else(unknown)?;
     if !peers.depot.has_spare(length) {
         return Err(DepotError::Full.into());

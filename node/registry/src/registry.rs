@@ -1,7 +1,9 @@
-//! The distribution API: what docker, podman, containerd and all others speak with a registry. It answers over the depot of this node and what
-//! the cluster knows, and keeps nothing itself. Content goes through it as a stream.
+//! The OCI distribution API, as used by Docker, Podman, containerd and other clients. It serves
+//! this node's blob store and the cluster's metadata, and has no state of its own. Blobs are
+//! streamed.
 //!
-//! Strangers may reach it. A request is admitted before its body is read, and names are checked before they are used.
+//! Unauthenticated clients can reach it, so each request is authorized before its body is read, and
+//! names are validated before use.
 
 mod blobs;
 mod call;
@@ -33,13 +35,13 @@ use call::Call;
 use fault::Fault;
 use route::{Route, Thing};
 
-/// Says what time it is.
+/// Returns the current time.
 pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
-/// Requests that hold a manifest in memory at the same time. Others wait.
+/// The maximum number of requests that buffer a manifest in memory at once. Further requests wait.
 const READERS: usize = 16;
 
-/// See the module.
+/// The distribution API server.
 pub struct Registry {
     depot: Arc<Depot>,
     cluster: Arc<dyn Cluster>,
@@ -48,21 +50,22 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// Over this depot, in this cluster.
+    /// Creates a registry on top of a blob store and a cluster.
     #[must_use]
     pub fn new(depot: Arc<Depot>, cluster: Arc<dyn Cluster>, clock: Clock) -> Self {
         Self { depot, cluster, clock, readers: Semaphore::new(READERS) }
     }
 
-    /// What a server serves: all below `/v2/`. `scheme` is how it is reached.
+    /// Returns the routes under `/v2/`. `scheme` is the URL scheme that clients use to reach them.
     pub fn routes(self: &Arc<Self>, scheme: Scheme) -> Router {
         Router::new().fallback(answer).with_state((Arc::clone(self), scheme))
     }
 
     async fn respond(&self, parts: Parts, body: Body) -> Result<Response, Fault> {
         if parts.headers.contains_key(header::ORIGIN) {
-            // On loopback a page in a browser of this host could else push without a login.
-            return Err(Fault::new(StatusCode::FORBIDDEN, "DENIED", "this registry is not for pages in a browser"));
+            // Otherwise a web page in a browser on this host could push over loopback without
+            // logging in.
+            return Err(Fault::new(StatusCode::FORBIDDEN, "DENIED", "requests from web browsers are not allowed"));
         }
         let call = Call::read(parts)?;
         match Route::read(&call.path)? {
@@ -84,14 +87,15 @@ impl Registry {
         }
     }
 
-    /// Whether this is a registry, and whether the caller is logged in. A client that is not refused here never sends its password.
+    /// Handles the API version check, which also tests the caller's credentials. A client only
+    /// sends its password if this request is challenged.
     async fn version(&self, call: &Call) -> Result<Response, Fault> {
         call.only(&[Method::GET, Method::HEAD])?;
         self.cluster.admit(&call.caller, None, Act::Enter).await?;
         Ok(([("docker-distribution-api-version", "registry/2.0")], content::json(&serde_json::json!({}))).into_response())
     }
 
-    /// Content that a repository has: it is promised to it, or a manifest needs it.
+    /// Opens a blob that belongs to a repository, either through a lease or through a manifest.
     async fn open(&self, at: &Repository, digest: &Digest) -> Result<Option<Blob>, Fault> {
         if self.depot.is_held(digest, &at.to_string(), (self.clock)())
             && let Some(blob) = self.depot.read(digest).await?
@@ -104,7 +108,8 @@ impl Registry {
         }
     }
 
-    /// How large content is that a repository has. Who hears that will not send it, so it stays for an hour.
+    /// Returns the size of a repository's blob and leases it for an hour, because the client will
+    /// then skip uploading it.
     async fn hold(&self, at: &Repository, digest: &Digest) -> Result<Option<u64>, Fault> {
         let (name, now) = (at.to_string(), (self.clock)());
         let own = if self.depot.is_held(digest, &name, now) { self.depot.read(digest).await? } else { None };
@@ -139,5 +144,5 @@ fn act(method: &Method, thing: &Thing) -> Act {
 }
 
 fn unsupported() -> Fault {
-    Fault::new(StatusCode::METHOD_NOT_ALLOWED, "UNSUPPORTED", "this registry does not do that here")
+    Fault::new(StatusCode::METHOD_NOT_ALLOWED, "UNSUPPORTED", "this method is not supported for this resource")
 }

@@ -1,4 +1,5 @@
-//! Content whose digest is known before it comes, from another node or a registry outside. It can be read while it arrives, by as many as want.
+//! Downloads of blobs with a known digest, from another node or an external registry. Any number of
+//! readers can follow a download in progress.
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -17,18 +18,18 @@ use super::error::DepotError;
 use super::on_a_thread;
 use crate::digest::Digest;
 
-/// How far something has come.
+/// The progress of a download.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Progress {
     pub(super) written: u64,
     pub(super) end: Option<Result<(), DepotError>>,
 }
 
-/// What is arriving now.
+/// The downloads in progress.
 #[derive(Default)]
 pub(super) struct Arrivals {
     all: Mutex<HashMap<Digest, Arrival>>,
-    /// Tells that something has begun to.
+    /// Notified when a download starts.
     pub(super) begun: Notify,
 }
 
@@ -39,7 +40,8 @@ struct Arrival {
     progress: watch::Sender<Progress>,
 }
 
-/// Somebody's right and duty to bring content. When he is gone before its end, those who wait for it hear that.
+/// The exclusive right to download a blob. If it is dropped before the download completes, all
+/// waiters receive an error.
 struct Carrier<'a> {
     arrivals: &'a Arrivals,
     digest: &'a Digest,
@@ -54,7 +56,8 @@ impl Arrivals {
         Some(Blob::new(Arc::clone(&arrival.file), arrival.size, Some(arrival.progress.subscribe())))
     }
 
-    /// Stores content that comes as a stream. While another one brings it, his is waited for; when he fails, this one takes over.
+    /// Stores a blob from a stream. If the blob is already being downloaded, waits for that
+    /// download and takes over if it fails.
     pub(super) async fn receive<S, E>(
         &self,
         disk: &Arc<Disk>,
@@ -81,7 +84,7 @@ impl Arrivals {
         end
     }
 
-    /// The place of who brings the content, or what there is to hear of another one who does.
+    /// Registers a new download, or subscribes to the progress of the existing one.
     fn enter<'a>(
         &'a self,
         disk: &Disk,
@@ -93,7 +96,7 @@ impl Arrivals {
             return Ok(Err(arrival.progress.subscribe()));
         }
         let path = disk.arriving();
-        let file = File::options().read(true).write(true).create_new(true).open(&path).map_err(DepotError::io("making a file"))?;
+        let file = File::options().read(true).write(true).create_new(true).open(&path).map_err(DepotError::io("creating a file"))?;
         let arrival = Arrival { file: Arc::new(file), size, progress: watch::Sender::default() };
         all.insert(digest.clone(), arrival.clone());
         self.begun.notify_waiters();
@@ -129,17 +132,18 @@ impl Carrier<'_> {
 
     async fn write(&self, disk: &Arc<Disk>, mut draft: Draft, piece: Bytes) -> Result<Draft, DepotError> {
         let (disk, file) = (Arc::clone(disk), Arc::clone(&self.arrival.file));
-        on_a_thread("storing content", move || draft.write(&file, &piece, &disk).map(|()| draft)).await
+        on_a_thread("storing a blob", move || draft.write(&file, &piece, &disk).map(|()| draft)).await
     }
 
     async fn finish(&self, disk: &Arc<Disk>, draft: Draft, now: Timestamp) -> Result<(), DepotError> {
         let (disk, file, path, expected) = (Arc::clone(disk), Arc::clone(&self.arrival.file), self.path.clone(), self.digest.clone());
-        on_a_thread("storing content", move || {
+        on_a_thread("storing a blob", move || {
             let found = draft.digest(&file, &expected)?;
             if found != expected {
                 return Ok(Err(DepotError::Mismatch { expected, found }));
             }
-            // Promised to no repository, but held: who brought it has yet to say what for.
+            // Lease the blob without a repository, because the caller has not assigned it to one
+            // yet.
             disk.keep(&file, &path, &expected, || disk.promise(&expected, "", now)).map(Ok)
         })
         .await?
@@ -150,10 +154,10 @@ impl Drop for Carrier<'_> {
     fn drop(&mut self) {
         self.arrival.progress.send_if_modified(|progress| {
             let broken = progress.end.is_none();
-            progress.end.get_or_insert_with(|| Err(DepotError::Source("who brought it has given up".to_owned())));
+            progress.end.get_or_insert_with(|| Err(DepotError::Source("the download was canceled".to_owned())));
             broken
         });
-        // It is no longer there when it was kept.
+        // The file no longer exists if it was moved into the store.
         let _ = fs::remove_file(&self.path);
         self.arrivals.all().remove(self.digest);
     }

@@ -1,4 +1,4 @@
-//! Content that is being read: whole already, or still arriving.
+//! Reads a blob that is either complete or still being downloaded.
 
 use std::fs::File;
 use std::ops::Range;
@@ -14,10 +14,10 @@ use super::arrival::Progress;
 use super::error::DepotError;
 use super::on_a_thread;
 
-/// Bytes that are read at once.
+/// The size of each read.
 const PIECE: u64 = 128 << 10;
 
-/// Content that can be read. It stays readable when it is deleted meanwhile.
+/// An open blob. It remains readable even if it is deleted from the store.
 pub struct Blob {
     file: Arc<File>,
     size: u64,
@@ -29,20 +29,20 @@ impl Blob {
         Self { file, size, arriving }
     }
 
-    /// How many bytes it has, or will have.
+    /// Returns the size of the complete blob in bytes.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.size
     }
 
-    /// Whether it is still arriving.
+    /// Returns whether the blob is still being downloaded.
     #[must_use]
     pub fn is_arriving(&self) -> bool {
         self.arriving.as_ref().is_some_and(|arriving| !matches!(arriving.borrow().end, Some(Ok(()))))
     }
 
-    /// Its bytes, as they come. While it arrives the last byte is kept back until the hash is right: who got all that he asked for has true
-    /// content.
+    /// Streams a range of the blob. During a download, the last byte is withheld until the digest
+    /// is verified, so a reader that receives the whole range has valid content.
     pub fn read(self, range: Range<u64>) -> impl Stream<Item = Result<Bytes, DepotError>> + Send + 'static {
         let (at, end) = (range.start, range.end.min(self.size));
         try_unfold((self, at), move |(mut blob, at)| async move {
@@ -56,12 +56,12 @@ impl Blob {
         })
     }
 
-    /// Until there is more than `at`; how far there is something to read.
+    /// Waits until data beyond `at` is available, and returns the end of the readable range.
     async fn wait(&mut self, at: u64, end: u64) -> Result<u64, DepotError> {
         let Some(arriving) = &mut self.arriving else { return Ok(end) };
         let readable = |progress: &Progress| progress.written.min(end - 1);
         let waited = arriving.wait_for(|progress| progress.end.is_some() || readable(progress) > at).await;
-        let progress = waited.map_err(|_| DepotError::Source("it was given up".to_owned()))?.clone();
+        let progress = waited.map_err(|_| DepotError::Source("the download was canceled".to_owned()))?.clone();
         match progress.end {
             None => Ok(readable(&progress)),
             Some(Err(error)) => Err(error),
@@ -74,7 +74,7 @@ impl Blob {
 
     async fn piece(&self, range: Range<u64>) -> Result<Bytes, DepotError> {
         let file = Arc::clone(&self.file);
-        on_a_thread("reading content", move || {
+        on_a_thread("reading a blob", move || {
             let mut piece = vec![0; usize::try_from(range.end - range.start).unwrap_or_default()];
             file.read_exact_at(&mut piece, range.start)?;
             Ok(piece.into())

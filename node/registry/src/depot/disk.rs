@@ -1,11 +1,11 @@
-//! The depot's folder: where things lie in it, and how they come to lie there. All of it blocks; the modules beside it call it from threads
-//! where that is fine.
+//! The blob store's directory layout and file operations. All functions block, so callers run them
+//! on blocking threads.
 //!
-//!     blobs/sha256/HEX     whole content, named by what it is
-//!     promises/sha256-HEX  a folder for content that somebody counts on: see `promise.rs`
-//!     uploads/ID           what clients are sending
-//!     arriving/N           what other nodes are sending; emptied at a start
-//!     gone/N               what is being deleted; emptied at a start
+//! - `blobs/sha256/HEX`: complete blobs, by digest
+//! - `promises/sha256-HEX`: a directory with the leases on one blob; see `lease.rs`
+//! - `uploads/ID`: uploads from clients
+//! - `arriving/N`: downloads from other nodes; emptied at startup
+//! - `gone/N`: blobs that are being deleted; emptied at startup
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -16,24 +16,27 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::digest::{Algorithm, Digest};
 
-/// Part of the disk that content leaves to others, and what is enough on a large one: the log of a manager may be on the same.
+/// Blobs must leave free the disk size divided by this number, up to [`MAX_RESERVE_BYTES`], because
+/// a manager's Raft log may be on the same disk.
 const RESERVE: u64 = 50;
 const ENOUGH: u64 = 512 << 20;
-/// Part of the disk that should be free, and what is enough on a large one.
+/// The disk is low when less than its size divided by this number is free, up to
+/// [`MAX_LOW_DISK_BYTES`].
 const FREE: u64 = 10;
 const FREE_ENOUGH: u64 = 10 << 30;
 
-/// The same for what other nodes send.
+/// Like [`RESERVE_DIVISOR`], for blobs that other nodes send.
 const SPARE: u64 = 20;
 const SPARE_ENOUGH: u64 = 2 << 30;
 
-/// See the module.
+/// The directory of a blob store.
 pub(super) struct Disk {
     folder: PathBuf,
-    /// Held by who makes a promise and by who deletes: a promise is never made of what is just going.
+    /// Held while leasing or deleting a blob, so that a blob is never leased as it is being
+    /// deleted.
     door: Mutex<()>,
     next: AtomicU64,
-    /// Somebody was refused for want of room.
+    /// Whether a write was rejected for lack of space.
     was_full: AtomicBool,
 }
 
@@ -63,7 +66,7 @@ impl Disk {
         self.folder.join("uploads")
     }
 
-    /// A new name for what another node sends.
+    /// Returns a new path for a download.
     pub(super) fn arriving(&self) -> PathBuf {
         self.folder.join("arriving").join(self.next.fetch_add(1, Ordering::Relaxed).to_string())
     }
@@ -72,7 +75,8 @@ impl Disk {
         self.door.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes a written file a blob. When it returns, a loss of power changes nothing of that. `promise` is made in the same step.
+    /// Durably moves a written file into the store. `promise` creates its lease under the same
+    /// lock.
     pub(super) fn keep(&self, file: &File, path: &Path, digest: &Digest, promise: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         file.sync_all()?;
         let blob = self.blob(digest);
@@ -84,14 +88,15 @@ impl Disk {
         File::open(blob.parent().unwrap_or(&self.folder))?.sync_all()
     }
 
-    /// Deletes a blob for who holds the door: it is gone at once, its space a little later.
+    /// Moves a blob out of the store and returns its new path, which the caller deletes later. The
+    /// caller must hold the lease lock.
     pub(super) fn remove(&self, digest: &Digest) -> io::Result<PathBuf> {
         let gone = self.folder.join("gone").join(self.next.fetch_add(1, Ordering::Relaxed).to_string());
         fs::rename(self.blob(digest), &gone)?;
         Ok(gone)
     }
 
-    /// Every blob and its size.
+    /// Returns the digest and size of every blob.
     pub(super) fn blobs(&self) -> io::Result<Vec<(Digest, u64)>> {
         let mut found = Vec::new();
         for algorithm in Algorithm::ALL {
@@ -106,31 +111,33 @@ impl Disk {
         Ok(found)
     }
 
-    /// Whether so many more bytes leave others enough.
+    /// Returns whether another `bytes` can be written without using the reserve.
     pub(super) fn has_room(&self, bytes: u64) -> io::Result<bool> {
         let has_room = self.leaves(bytes, RESERVE, ENOUGH)?;
         self.was_full.fetch_or(!has_room, Ordering::Relaxed);
         Ok(has_room)
     }
 
-    /// The same for what another node sends.
+    /// Like [`Self::has_space`], with the larger reserve for blobs from other nodes.
     pub(super) fn has_spare(&self, bytes: u64) -> bool {
         self.leaves(bytes, SPARE, SPARE_ENOUGH).unwrap_or_default()
     }
 
-    /// Whether so many more bytes leave a part of the disk free, or what is enough.
+    /// Returns whether, after writing `bytes`, either 1/`part` of the disk or `enough` bytes would
+    /// still be free.
     fn leaves(&self, bytes: u64, part: u64, enough: u64) -> io::Result<bool> {
         let disk = rustix::fs::statvfs(&self.folder)?;
         let reserve = (disk.f_blocks.saturating_mul(disk.f_frsize) / part).min(enough);
         Ok(disk.f_bavail.saturating_mul(disk.f_frsize) >= bytes.saturating_add(reserve))
     }
 
-    /// Whether less is free than the image store wants, which gives unused images away then.
+    /// Returns whether free space is below the threshold at which the image store removes unused
+    /// images.
     pub(super) fn is_short(&self) -> bool {
         !self.leaves(0, FREE, FREE_ENOUGH).unwrap_or(true)
     }
 
-    /// Whether there was too little room for something since this was last asked.
+    /// Returns whether a write was rejected for lack of space since the last call.
     pub(super) fn was_full(&self) -> bool {
         self.was_full.swap(false, Ordering::Relaxed)
     }

@@ -1,4 +1,4 @@
-//! A file that is written in order, and the hash of what it holds so far.
+//! Tracks the length and running hash of a blob that is written sequentially.
 
 use std::fs::File;
 use std::io;
@@ -7,22 +7,22 @@ use std::os::unix::fs::FileExt as _;
 use super::disk::Disk;
 use crate::digest::{Algorithm, Digest, Hash};
 
-/// Bytes that are read at once.
+/// The size of each read.
 const PIECE: usize = 256 << 10;
 
-/// What is known of the file's content.
+/// The length and hash of the data written so far.
 pub(super) struct Draft {
     hash: Hash,
     length: u64,
 }
 
 impl Draft {
-    /// Of an empty file.
+    /// Creates the state for an empty file.
     pub(super) fn begin(algorithm: Algorithm) -> Self {
         Self { hash: algorithm.begin(), length: 0 }
     }
 
-    /// Of a file that is there.
+    /// Restores the state by hashing an existing file.
     pub(super) fn read(algorithm: Algorithm, file: &File) -> io::Result<Self> {
         let mut draft = Self::begin(algorithm);
         let mut piece = vec![0; PIECE];
@@ -38,7 +38,7 @@ impl Draft {
         self.length
     }
 
-    /// Writes the next bytes. After an error the file has to be read again, or deleted.
+    /// Appends bytes to the file. After an error, the file must be hashed again or deleted.
     pub(super) fn write(&mut self, file: &File, bytes: &[u8], disk: &Disk) -> io::Result<()> {
         if !disk.has_room(bytes.len() as u64)? {
             return Err(io::ErrorKind::StorageFull.into());
@@ -48,7 +48,8 @@ impl Draft {
         Ok(())
     }
 
-    /// The digest of the whole, by the algorithm of `like`. By another one than was hashed so far, the file is read again.
+    /// Returns the file's digest, using the algorithm of `like`. If that differs from the running
+    /// hash, the file is read again.
     pub(super) fn digest(&self, file: &File, like: &Digest) -> io::Result<Digest> {
         let found = self.hash.clone().end();
         if found.algorithm() == like.algorithm() { Ok(found) } else { Ok(Self::read(like.algorithm(), file)?.hash.end()) }

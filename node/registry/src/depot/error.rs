@@ -1,62 +1,63 @@
-//! Why the depot could not do what it was asked. Cloneable, for all who read what is arriving are told why it did not come.
+//! The errors of the blob store. They are cloneable because every reader of a failed download
+//! receives its error.
 
 use std::io;
 use std::sync::Arc;
 
 use crate::digest::Digest;
 
-/// What went wrong with content.
+/// An error from the blob store.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum DepotError {
-    /// The disk failed us.
+    /// A disk operation failed.
     #[error("{what} failed: {source}")]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         what: &'static str,
-        /// What the system said.
+        /// The underlying error.
         source: Arc<io::Error>,
     },
-    /// The disk is full, or nearly. What was being stored is gone, and its space is free again.
-    #[error("the disk of this node is full: make room (`cluster image prune`), then send it again")]
+    /// The disk is full or nearly full. The partial blob has been deleted.
+    #[error("the disk of this node is full; free some space with `cluster image prune`, then try again")]
     Full,
-    /// Content is not what its digest promises.
-    #[error("the content is not what its digest promises: expected {expected}, got {found}")]
+    /// The content does not match its digest.
+    #[error("digest mismatch: expected {expected}, got {found}")]
     Mismatch {
-        /// What was promised.
+        /// The expected digest.
         expected: Digest,
-        /// What came.
+        /// The actual digest.
         found: Digest,
     },
-    /// Content has another size than was promised.
-    #[error("the content has {found} bytes where {expected} were promised")]
+    /// The content does not have the declared size.
+    #[error("size mismatch: expected {expected} bytes, got {found}")]
     Size {
-        /// What was promised.
+        /// The declared size.
         expected: u64,
-        /// What came, or more.
+        /// The number of bytes received. The stream may have contained more.
         found: u64,
     },
-    /// No such upload.
-    #[error("there is no such upload: it was finished, cancelled, or left for a day")]
+    /// The upload does not exist.
+    #[error("unknown upload: it was completed or canceled, or it expired after a day of inactivity")]
     NoUpload,
-    /// A piece does not follow the last one.
-    #[error("the upload goes on at byte {at}")]
+    /// A chunk does not start where the previous one ended.
+    #[error("chunk is out of order: the upload continues at byte {at}")]
     Offset {
-        /// Where it goes on.
+        /// The expected offset.
         at: u64,
     },
     /// Another request is writing to the upload.
-    #[error("another request still writes to this upload: wait for it, then ask where it goes on")]
+    #[error("another request is still writing to this upload; wait for it to finish, then check the upload status")]
     Busy,
-    /// Too many uploads were begun.
-    #[error("too many uploads are under way: finish or cancel some, or try again in a few minutes")]
+    /// Too many uploads are in progress.
+    #[error("too many uploads are in progress; finish or cancel some, or try again in a few minutes")]
     Crowded,
-    /// Whoever sent the content stopped.
-    #[error("the content stopped coming: {0}")]
+    /// The source stream failed.
+    #[error("the blob transfer was interrupted: {0}")]
     Source(String),
 }
 
 impl DepotError {
-    /// For `map_err`: an error of the disk while doing `what`.
+    /// Returns a `map_err` function for a disk error during the operation `what`.
     pub(crate) fn io(what: &'static str) -> impl Fn(io::Error) -> Self {
         move |source| match source.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Self::Full,

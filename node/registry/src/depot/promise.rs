@@ -1,8 +1,11 @@
-//! What somebody counts on stays for an hour, needed or not: a client that was told that content is here will not send it, and names it in a
-//! manifest later. Registries that forget this lose images.
+//! Leases, which protect a blob from garbage collection for an hour. A client does not upload a
+//! blob that is reported as present, and only references it in a manifest later. Deleting the blob
+//! in between would break the image.
 //!
-//! A promise is given to a repository, and content that only a promise holds is seen in that repository alone. It is a file, so that it
-//! outlives the daemon: its name stands for the repository, its content is the repository's name, its time is when it ends.
+//! A lease belongs to a repository, and a blob that only has a lease is visible in that repository
+//! alone. Each lease is a file, so that it survives a daemon restart. The file name is a hash of
+//! the repository name, the content is the repository name, and the modification time is the
+//! expiry.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -14,13 +17,14 @@ use cluster_types::time::Timestamp;
 use super::disk::Disk;
 use crate::digest::{Algorithm, Digest};
 
-/// How long it holds.
+/// The duration of a lease.
 pub const PROMISE: Duration = Duration::from_secs(60 * 60);
-/// One that holds for longer than this is not made anew.
+/// A lease with more than this time remaining is not renewed.
 const RENEWAL: Duration = Duration::from_secs(50 * 60);
 
 impl Disk {
-    /// Promises a repository that content stays. Who calls holds the door, and has seen that the content is there.
+    /// Leases a blob to a repository. The caller must hold the lease lock and have checked that the
+    /// blob exists.
     pub(super) fn promise(&self, digest: &Digest, repository: &str, now: Timestamp) -> io::Result<()> {
         let path = self.given(digest, repository);
         if ends(&path).is_some_and(|end| end > now.plus(RENEWAL)) {
@@ -34,18 +38,18 @@ impl Disk {
         file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_millis(now.plus(PROMISE).0))
     }
 
-    /// Whether a repository was promised this content.
+    /// Returns whether the repository has an unexpired lease on the blob.
     pub(super) fn is_promised_to(&self, digest: &Digest, repository: &str, now: Timestamp) -> bool {
         ends(&self.given(digest, repository)).is_some_and(|end| end > now)
     }
 
-    /// To whom this content is promised.
+    /// Returns the repositories that have an unexpired lease on the blob.
     pub(super) fn promised_to(&self, digest: &Digest, now: Timestamp) -> Vec<String> {
         let given = fs::read_dir(self.promised(digest)).into_iter().flatten().flatten().map(|entry| entry.path());
         given.filter(|path| ends(path).is_some_and(|end| end > now)).filter_map(|path| fs::read_to_string(path).ok()).collect()
     }
 
-    /// Takes a promise back; whether there was one.
+    /// Releases a lease. Returns whether it existed.
     pub(super) fn take_back(&self, digest: &Digest, repository: &str) -> io::Result<bool> {
         let _door = self.close_door();
         match fs::remove_file(self.given(digest, repository)) {
@@ -55,7 +59,7 @@ impl Disk {
         }
     }
 
-    /// Forgets what has ended. Who calls holds the door.
+    /// Removes expired leases. The caller must hold the lease lock.
     pub(super) fn clear_promises(&self, now: Timestamp) -> io::Result<()> {
         for digest in fs::read_dir(self.promises())? {
             let digest = digest?.path();
@@ -65,7 +69,7 @@ impl Disk {
                     fs::remove_file(given)?;
                 }
             }
-            // Fails while others are in it.
+            // This fails if the directory still contains leases.
             let _ = fs::remove_dir(digest);
         }
         Ok(())

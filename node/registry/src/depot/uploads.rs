@@ -1,5 +1,5 @@
-//! What clients are sending: content whose digest comes last, in one piece or many, over connections that break. An upload outlives them and
-//! the daemon; one that is left for a day is removed.
+//! Resumable blob uploads from clients, in one or more chunks, with the digest given at the end. An
+//! upload survives dropped connections and daemon restarts, and expires after a day of inactivity.
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -20,38 +20,42 @@ use super::error::DepotError;
 use super::on_a_thread;
 use crate::digest::{Algorithm, Digest};
 
-/// Uploads at the same time. When there are more, some that were left go.
+/// The maximum number of concurrent uploads. At the limit, idle uploads are evicted.
 const MOST: usize = 4096;
-/// Of them, those that one client may have.
+/// The maximum number of concurrent uploads of one client.
 const OF_ONE: usize = MOST / 4;
-/// So many of them at once.
+/// The number of idle uploads that are evicted at once.
 const SOME: usize = MOST / 16;
-/// After so long without a byte, an upload is left.
+/// An upload that receives no data for this long is idle and may be evicted.
 const LEFT: Duration = Duration::from_secs(10 * 60);
-/// After so long it is removed anyway.
+/// An upload that receives no data for this long is always removed.
 const STALE: Duration = Duration::from_secs(24 * 60 * 60);
-/// How long a request waits for another one that writes to the same upload: the client's last connection, which we do not know to be broken.
+/// How long a request waits for another one that is writing to the same upload. That is usually the
+/// client's previous connection, which has not been detected as broken yet.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// What is known of an upload's file. Nothing after a start or an error: it is read again then.
+/// The length and hash of an upload's file. `None` after a restart or an error, in which case the
+/// file is hashed again.
 type Known = Arc<tokio::sync::Mutex<Option<Draft>>>;
 
-/// See the module.
+/// The uploads in progress.
 pub(super) struct Uploads {
     disk: Arc<Disk>,
     all: Mutex<HashMap<String, Known>>,
-    /// None of those that there are is left before then. Who is refused must not cost a look at them all.
+    /// No existing upload becomes idle before this time. This avoids scanning all uploads for every
+    /// rejected request.
     busy_until: Mutex<Timestamp>,
 }
 
-/// The right to write to an upload. It goes along into the threads that write: a request that ends early takes nothing away from them.
+/// Exclusive write access to an upload. It moves into the blocking threads, so a canceled request
+/// does not release it during a write.
 struct Turn {
     path: PathBuf,
     file: File,
     known: OwnedMutexGuard<Option<Draft>>,
 }
 
-/// An upload that ends now, whoever still waits for that.
+/// Unregisters an upload when dropped, even if the request that finishes it is canceled.
 struct Leaving<'a> {
     uploads: &'a Uploads,
     name: &'a str,
@@ -65,7 +69,8 @@ impl Uploads {
         Ok(Self { disk, all: Mutex::new(all), busy_until: Mutex::new(Timestamp(0)) })
     }
 
-    /// Begins one; its name, which only who began it knows. It begins with his mark.
+    /// Starts an upload and returns its ID, which is unguessable and starts with a hash that
+    /// identifies the client.
     pub(super) fn begin(&self, client: &str, now: Timestamp) -> Result<String, DepotError> {
         let mark = format!("{:.8}", Digest::of(Algorithm::Sha256, client.as_bytes()).hex());
         let has_place = self.has_place(&mark) || (self.make_room(now) && self.has_place(&mark));
@@ -73,24 +78,25 @@ impl Uploads {
             return Err(DepotError::Crowded);
         }
         let name = format!("{mark}{:032x}", rand::random::<u128>());
-        File::create_new(self.path(&name)).map_err(DepotError::io("beginning an upload"))?;
+        File::create_new(self.path(&name)).map_err(DepotError::io("starting an upload"))?;
         self.all().insert(name.clone(), Known::default());
         Ok(name)
     }
 
     fn has_place(&self, mark: &str) -> bool {
         let all = self.all();
-        // Few are not worth counting.
+        // Skip counting the client's uploads while the total is small.
         all.len() < OF_ONE || (all.len() < MOST && all.keys().filter(|name| name.starts_with(mark)).count() < OF_ONE)
     }
 
-    /// Where it goes on.
+    /// Returns the offset at which an upload continues.
     pub(super) fn offset(&self, name: &str) -> Result<u64, DepotError> {
         self.find(name)?;
         fs::metadata(self.path(name)).map(|metadata| metadata.len()).map_err(|_| DepotError::NoUpload)
     }
 
-    /// Adds what comes, at `at` when that is said; how long it is then. When the stream breaks, what came stays.
+    /// Appends a stream, checking the offset `at` if given, and returns the new length. If the
+    /// stream fails, the data received so far is kept.
     pub(super) async fn append<S, E>(&self, name: &str, at: Option<u64>, stream: S) -> Result<u64, DepotError>
     where
         S: Stream<Item = Result<Bytes, E>> + Send,
@@ -98,7 +104,7 @@ impl Uploads {
     {
         let mut turn = self.turn(name).await?;
         if let Some(at) = at.filter(|at| *at != turn.length()) {
-            tracing::debug!(upload = name, at, goes_on = turn.length(), "a piece that does not follow the last one");
+            tracing::debug!(upload = name, at, goes_on = turn.length(), "received an upload chunk out of order");
             return Err(DepotError::Offset { at: turn.length() });
         }
         let mut stream = std::pin::pin!(stream);
@@ -114,7 +120,8 @@ impl Uploads {
         Ok(turn.length())
     }
 
-    /// Makes it a blob that is promised to a repository; its size. When it is not what it should be, it is gone.
+    /// Turns an upload into a blob that is leased to a repository, and returns its size. The upload
+    /// is deleted if its digest does not match.
     pub(super) async fn finish(&self, name: &str, expected: &Digest, repository: &str, now: Timestamp) -> Result<u64, DepotError> {
         let turn = self.turn(name).await?;
         let _leaving = Leaving { uploads: self, name };
@@ -123,13 +130,14 @@ impl Uploads {
         finished.map_err(|error| self.explain(name, error))?.map(|()| size)
     }
 
-    /// Forgets it and gives its space back.
+    /// Cancels an upload and deletes its file.
     pub(super) fn cancel(&self, name: &str) -> Result<(), DepotError> {
         self.all().remove(name).ok_or(DepotError::NoUpload)?;
-        fs::remove_file(self.path(name)).map_err(DepotError::io("cancelling an upload"))
+        fs::remove_file(self.path(name)).map_err(DepotError::io("canceling an upload"))
     }
 
-    /// Removes those that were left for a day, or for some minutes when others lacked their room.
+    /// Removes uploads that have been inactive for a day, or for a few minutes if the disk has been
+    /// full.
     pub(super) fn clear(&self, now: Timestamp) {
         let patience = if self.disk.was_full() { LEFT } else { STALE };
         for (name, touched) in self.touched() {
@@ -139,7 +147,7 @@ impl Uploads {
         }
     }
 
-    /// Removes some of those that were left for longest; whether there were any.
+    /// Evicts a batch of the longest-idle uploads. Returns whether any were evicted.
     fn make_room(&self, now: Timestamp) -> bool {
         let mut busy_until = self.busy_until.lock().unwrap_or_else(PoisonError::into_inner);
         if now < *busy_until {
@@ -155,7 +163,7 @@ impl Uploads {
         removed > 0
     }
 
-    /// All of them, and when they last got a byte.
+    /// Returns each upload with the time of its last write.
     fn touched(&self) -> Vec<(String, Timestamp)> {
         let names: Vec<String> = self.all().keys().cloned().collect();
         let touched = |name: &str| fs::metadata(self.path(name)).ok()?.modified().ok()?.duration_since(SystemTime::UNIX_EPOCH).ok();
@@ -169,7 +177,8 @@ impl Uploads {
         turn.map_err(|error| self.explain(name, error))
     }
 
-    /// What fails because somebody has cancelled it is no failure of the disk.
+    /// Reports a failure that was caused by a concurrent cancellation as an unknown upload rather
+    /// than a disk error.
     fn explain(&self, name: &str, error: DepotError) -> DepotError {
         if self.find(name).is_err() { DepotError::NoUpload } else { error }
     }
@@ -178,7 +187,8 @@ impl Uploads {
         self.all().get(name).cloned().ok_or(DepotError::NoUpload)
     }
 
-    /// Only of names that are known: they are ours.
+    /// Returns an upload's path. `name` must be a registered ID, because only those are safe file
+    /// names.
     fn path(&self, name: &str) -> PathBuf {
         self.disk.uploads().join(name)
     }
@@ -210,7 +220,7 @@ impl Turn {
 
     fn finish(self, disk: &Disk, expected: Digest, repository: &str, now: Timestamp) -> io::Result<Result<(), DepotError>> {
         let kept = self.keep(disk, expected, repository, now);
-        // It is no longer there when all went well.
+        // The file no longer exists if it was moved into the store.
         let _ = fs::remove_file(&self.path);
         kept
     }

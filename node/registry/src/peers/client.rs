@@ -1,4 +1,5 @@
-//! Asks other nodes for content, and sends it to them. Whoever uses it gives the `reqwest::Client` that knows the cluster's certificates.
+//! The client for reading blobs from other nodes and sending blobs to them. The caller provides a
+//! `reqwest::Client` that is configured with the cluster's certificates.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,75 +16,78 @@ use crate::depot::Blob;
 use crate::digest::Digest;
 use crate::patience::patiently;
 
-/// How long a node may take to begin its answer.
+/// The timeout for a node's response headers.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Why another node did not give or take content.
+/// An error from a blob transfer with another node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PeerError {
-    /// It does not have it.
-    #[error("{0} does not have it")]
+    /// The node does not have the blob.
+    #[error("the blob was not found on {0}")]
     Missing(String),
-    /// It cannot be reached, or stopped in the middle.
+    /// The node is unreachable, or the transfer was interrupted.
     #[error("{peer} cannot be reached: {reason}")]
     Unreachable {
-        /// Its address.
+        /// The node's address.
         peer: String,
-        /// What failed.
+        /// The connection error.
         reason: String,
     },
-    /// It has no room.
+    /// The node's disk is full.
     #[error("the disk of {0} is full")]
     Full(String),
-    /// It said no.
-    #[error("{peer} refused: {reason}")]
+    /// The node returned an error or an invalid response.
+    #[error("request to {peer} failed: {reason}")]
     Refused {
-        /// Its address.
+        /// The node's address.
         peer: String,
-        /// What it said.
+        /// A description of the response.
         reason: String,
     },
 }
 
-/// Where to read from.
+/// A node to read a blob from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Source {
     /// The node's address: `https://10.0.0.2:4750`.
     pub peer: String,
-    /// Whether to follow what is still arriving there. Never let two nodes do that with each other, or one with itself: they would wait for what
-    /// nobody brings. Any order of the nodes that all agree on will do: each follows those before it.
+    /// Whether to follow a download that is still in progress on that node. Nodes must never follow
+    /// each other in a cycle, or themselves, because they would wait forever. To prevent that, use
+    /// an order that all nodes agree on, and only follow earlier nodes.
     pub follow: bool,
 }
 
-/// How large content is that a node has, or that is arriving there. It holds it for an hour then. With a repository, only what that was promised
-/// there counts: a client may have pushed a part of an image to another node than the rest.
+/// Leases a blob that is stored or being downloaded on a node for an hour, and returns its size. If
+/// `repository` is given, the blob must already be leased to it there; a client may have pushed the
+/// blobs of one image to different nodes.
 ///
 /// # Errors
-/// When the node does not have it, or cannot be reached.
+/// Fails if the node does not have the blob or is unreachable.
 pub async fn hold(client: &Client, peer: &str, digest: &Digest, repository: Option<&Repository>) -> Result<u64, PeerError> {
     let query = repository.map(|repository| [("for", repository.to_string())]);
     let response = ask(peer, client.head(address(peer, digest)).query(&query)).await?;
     let length = response.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-    length.ok_or_else(|| PeerError::Refused { peer: peer.to_owned(), reason: "it says no size".to_owned() })
+    length.ok_or_else(|| PeerError::Refused { peer: peer.to_owned(), reason: "the response has no Content-Length header".to_owned() })
 }
 
-/// Has a node fetch what no node has. Returns when it begins to arrive there.
+/// Requests that a node fetch a blob that no node has. Returns once the download has started.
 ///
 /// # Errors
-/// When the node does not get it, or cannot be reached.
+/// Fails if the node cannot fetch the blob or is unreachable.
 pub async fn bring(client: &Client, peer: &str, digest: &Digest, size: u64) -> Result<(), PeerError> {
     ask(peer, client.head(address(peer, digest)).query(&[("bring", size)])).await.map(drop)
 }
 
-/// Whether a node has all of some content safely on its disk. It holds it for an hour then.
+/// Returns whether a node has the complete blob on disk. If so, the blob is leased there for an
+/// hour.
 pub async fn keeps(client: &Client, peer: &str, digest: &Digest) -> bool {
     ask(peer, client.head(address(peer, digest)).query(&[("whole", "")])).await.is_ok()
 }
 
-/// The content from byte `offset` on, from one node.
+/// Streams a blob from one node, starting at `offset`.
 ///
 /// # Errors
-/// When the node does not have it, or cannot be reached.
+/// Fails if the node does not have the blob or is unreachable.
 pub async fn read(
     client: &Client,
     source: &Source,
@@ -101,14 +105,15 @@ pub async fn read(
     let response = ask(peer, request).await?;
     let expected = if offset > 0 { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
     if response.status() != expected {
-        return Err(PeerError::Refused { peer: peer.to_owned(), reason: format!("it answered with {}", response.status()) });
+        return Err(PeerError::Refused { peer: peer.to_owned(), reason: format!("it returned the unexpected status {}", response.status()) });
     }
     let peer = peer.clone();
     Ok(patiently(response.bytes_stream()).map(move |piece| piece.map_err(|reason| PeerError::Unreachable { peer: peer.clone(), reason })))
 }
 
-/// All of the content, from whichever of these nodes has it, the first one first. When one stops, the next goes on where it stopped; the stream ends
-/// with the last one's error when none is left. What comes is not checked: `Depot::receive` does that.
+/// Streams a whole blob from the first of `sources` that has it. If a node fails, the next one
+/// resumes at the same offset. If none is left, the stream ends with the last error. The content is
+/// not verified here; `BlobStore::receive` does that.
 pub fn read_any(
     client: Client,
     sources: impl IntoIterator<Item = Source>,
@@ -119,17 +124,17 @@ pub fn read_any(
     unfold(reader, |mut reader| async move { reader.next().await.map(|piece| (piece, reader)) })
 }
 
-/// Sends content to a node. Returns when it is safe there.
+/// Sends a blob to a node. Returns once the node has synced it to disk.
 ///
 /// # Errors
-/// When the node does not take it, or cannot be reached.
+/// Fails if the node rejects the blob or is unreachable.
 pub async fn write(client: &Client, peer: &str, digest: &Digest, content: Blob) -> Result<(), PeerError> {
     let size = content.size();
     let request = client.put(address(peer, digest)).header(header::CONTENT_LENGTH, size);
     check(peer, request.body(Body::wrap_stream(content.read(0..size))).send().await).await.map(drop)
 }
 
-/// See `read_any`.
+/// The state of [`read_any`].
 struct Reader {
     client: Client,
     sources: VecDeque<Source>,
@@ -147,7 +152,7 @@ impl Reader {
                 None => match self.begin().await {
                     None => {
                         self.offset = self.size;
-                        return Some(Err(failed.unwrap_or_else(|| PeerError::Missing("no other node".to_owned()))));
+                        return Some(Err(failed.unwrap_or_else(|| PeerError::Missing("any other node".to_owned()))));
                     }
                     Some(Ok(())) => continue,
                     Some(Err(error)) => error,
@@ -158,7 +163,7 @@ impl Reader {
                         return Some(Ok(piece));
                     }
                     Some(Err(error)) => error,
-                    None => PeerError::Missing("the last node".to_owned()),
+                    None => PeerError::Missing("the last node that was tried".to_owned()),
                 },
             };
             self.from = None;
@@ -167,7 +172,7 @@ impl Reader {
         None
     }
 
-    /// Asks the next node; none when there is none left.
+    /// Opens the blob on the next node. Returns `None` if no node is left.
     async fn begin(&mut self) -> Option<Result<(), PeerError>> {
         let source = self.sources.pop_front()?;
         let from = read(&self.client, &source, &self.digest, self.offset).await;
@@ -183,7 +188,7 @@ async fn ask(peer: &str, request: reqwest::RequestBuilder) -> Result<Response, P
     match timeout(PATIENCE, request.send()).await {
         Ok(answer) => check(peer, answer).await,
         Err(_) => {
-            let reason = format!("it did not answer for {} s", PATIENCE.as_secs());
+            let reason = format!("it did not respond within {} s", PATIENCE.as_secs());
             Err(PeerError::Unreachable { peer: peer.to_owned(), reason })
         }
     }

@@ -1,4 +1,4 @@
-//! Blobs: layers, configurations and whatever else manifests name.
+//! The endpoints that read and delete blobs, such as layers and configurations.
 
 use axum::response::{IntoResponse, Response};
 use http::{Method, StatusCode};
@@ -24,10 +24,10 @@ impl Registry {
         }
     }
 
-    /// Takes content from a repository. Its bytes stay for as long as another one has it.
+    /// Removes a blob from a repository. Its data is kept while another repository has it.
     async fn delete_blob(&self, at: &Repository, digest: &Digest) -> Result<bool, Fault> {
         if self.cluster.hold(at, digest).await?.is_some() {
-            let why = format!("a manifest of {at} needs {digest}: delete that first");
+            let why = format!("a manifest in {at} references {digest}; delete the manifest first");
             return Err(Fault::new(StatusCode::METHOD_NOT_ALLOWED, "UNSUPPORTED", why));
         }
         Ok(self.depot.release(digest, &at.to_string())?)

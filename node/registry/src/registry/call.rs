@@ -1,4 +1,4 @@
-//! A request without its body: who asks, for what, and how.
+//! Parses the path, query and credentials of a request.
 
 use std::borrow::Cow;
 
@@ -10,13 +10,13 @@ use super::login::caller;
 use super::unsupported;
 use crate::cluster::{Caller, Repository};
 
-/// Characters of another registry's host.
+/// The maximum length of a mirrored registry's host name.
 const HOST: usize = 255;
 
-/// See the module.
+/// A parsed request without its body.
 pub(super) struct Call {
     pub(super) parts: Parts,
-    /// Without its escapes.
+    /// The percent-decoded path.
     pub(super) path: String,
     pub(super) caller: Caller,
     query: Vec<(String, String)>,
@@ -25,20 +25,21 @@ pub(super) struct Call {
 impl Call {
     pub(super) fn read(parts: Parts) -> Result<Self, Fault> {
         let path = percent_encoding::percent_decode_str(parts.uri.path()).decode_utf8().map(Cow::into_owned);
-        let path = path.map_err(|_| Fault::new(StatusCode::BAD_REQUEST, "NAME_INVALID", "the path is no text"))?;
+        let path = path.map_err(|_| Fault::new(StatusCode::BAD_REQUEST, "NAME_INVALID", "the path is not valid UTF-8"))?;
         let query = form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes()).into_owned().collect();
         let caller = caller(&parts.headers)?;
         Ok(Self { parts, path, caller, query })
     }
 
-    /// The repository of this name, in the registry that is asked about. What belongs to another one cannot be changed here.
+    /// Returns the repository with this name, in the mirrored registry if `ns` is given. Mirrored
+    /// repositories are read-only.
     pub(super) fn repository(&self, name: String) -> Result<Repository, Fault> {
         let mirrored = self.get("ns").map(str::to_owned);
         let is_host = |host: &String| {
             host.len() <= HOST && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b':' | b'[' | b']'))
         };
         if mirrored.as_ref().is_some_and(|host| !is_host(host)) {
-            return Err(Fault::new(StatusCode::BAD_REQUEST, "NAME_INVALID", "`ns` is no host of a registry"));
+            return Err(Fault::new(StatusCode::BAD_REQUEST, "NAME_INVALID", "`ns` is not a valid registry host"));
         }
         if mirrored.is_some() {
             self.only(&[Method::GET, Method::HEAD])?;
@@ -46,12 +47,12 @@ impl Call {
         Ok(Repository { mirrored, name })
     }
 
-    /// A parameter of the query.
+    /// Returns the first value of a query parameter.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.get_all(name).next()
     }
 
-    /// All parameters of this name.
+    /// Returns all values of a query parameter.
     pub(super) fn get_all(&self, name: &str) -> impl Iterator<Item = &str> {
         self.query.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     }
@@ -60,7 +61,7 @@ impl Call {
         self.parts.headers.get(name)?.to_str().ok()
     }
 
-    /// How long the body says that it is.
+    /// Returns the value of the `Content-Length` header.
     pub(super) fn length(&self) -> Option<u64> {
         self.header(header::CONTENT_LENGTH)?.parse().ok()
     }

@@ -1,4 +1,4 @@
-//! Answers that carry content: all of it, a part, or only what it is like.
+//! Builds the responses for blobs and manifests: full, partial, or headers only.
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -10,24 +10,24 @@ use super::range::Part;
 use crate::depot::Blob;
 use crate::digest::Digest;
 
-/// Says what the digest of the content is.
+/// The header that contains the content's digest.
 pub(crate) const DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
 
-/// The type of content that is only bytes.
+/// The media type of raw bytes.
 pub(crate) const BINARY: &str = "application/octet-stream";
 
-/// Sends JSON.
+/// Returns a JSON response.
 pub(super) fn json(value: &Value) -> Response {
     ([(header::CONTENT_TYPE, "application/json")], value.to_string()).into_response()
 }
 
-/// Says what content is like.
+/// Returns the response to a HEAD request.
 pub(crate) fn describe(size: u64, digest: &Digest, media_type: &str) -> Response {
     let length = [(header::CONTENT_LENGTH, size.to_string())];
     (headers(digest, media_type), length, Body::empty()).into_response()
 }
 
-/// Sends what a GET or HEAD asks for.
+/// Returns the response to a GET or HEAD request, honoring the `Range` header.
 pub(crate) fn send(request: &Parts, blob: Blob, digest: &Digest, media_type: &str) -> Response {
     let size = blob.size();
     if request.method == http::Method::HEAD {

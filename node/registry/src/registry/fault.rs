@@ -1,4 +1,5 @@
-//! What a client is told when it does not get what it asked for: the specification's codes, and words for people.
+//! Error responses, with the error codes of the distribution specification and a human-readable
+//! message.
 
 use axum::response::{IntoResponse, Response};
 use http::{HeaderName, HeaderValue, StatusCode, header};
@@ -7,7 +8,7 @@ use serde_json::json;
 use crate::cluster::Refusal;
 use crate::depot::DepotError;
 
-/// An answer that says no.
+/// An error response.
 #[derive(Debug)]
 pub(crate) struct Fault {
     status: StatusCode,
@@ -63,7 +64,7 @@ impl From<DepotError> for Fault {
             DepotError::Crowded => (StatusCode::TOO_MANY_REQUESTS, "TOOMANYREQUESTS"),
             DepotError::Full => (StatusCode::INSUFFICIENT_STORAGE, "DENIED"),
             DepotError::Io { .. } => {
-                tracing::error!(%error, "the registry's disk failed");
+                tracing::error!(%error, "disk error in the registry's blob store");
                 (StatusCode::INTERNAL_SERVER_ERROR, "UNKNOWN")
             }
         };

@@ -1,4 +1,5 @@
-//! Lists: of tags, of repositories, and of what refers to a manifest. Each is sent in pages, so that an answer has a bound.
+//! The endpoints that list tags, repositories and referrers. All are paginated to limit the
+//! response size.
 
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use crate::cluster::{Act, Manifest, Repository};
 use crate::digest::Digest;
 use crate::manifest::{INDEX, LARGEST, Referrer};
 
-/// Names on a page.
+/// The maximum number of names on a page.
 const NAMES: usize = 10_000;
 
 impl Registry {
@@ -29,12 +30,13 @@ impl Registry {
     pub(super) async fn tags(&self, call: &Call, at: &Repository) -> Result<Response, Fault> {
         call.only(&[Method::GET, Method::HEAD])?;
         let (after, most) = page(call)?;
-        let unknown = || Fault::new(StatusCode::NOT_FOUND, "NAME_UNKNOWN", format!("there is no repository {at}"));
+        let unknown = || Fault::new(StatusCode::NOT_FOUND, "NAME_UNKNOWN", format!("repository {at} does not exist"));
         let found = self.cluster.tags(at, after, most + 1).await?.ok_or_else(unknown)?;
         Ok(list(call, found, most, |tags| json!({ "name": at.name, "tags": tags })))
     }
 
-    /// An index of what says something about a manifest: signatures, lists of contents. It is empty when there is nothing.
+    /// Returns an index of the manifests that refer to `subject`, such as signatures and SBOMs. The
+    /// index is empty if there are none.
     pub(super) async fn referrers(&self, call: &Call, at: &Repository, subject: &Digest) -> Result<Response, Fault> {
         call.only(&[Method::GET, Method::HEAD])?;
         let (wanted, after) = (call.get("artifactType"), call.get("last").unwrap_or_default());
@@ -68,14 +70,14 @@ impl Registry {
     }
 }
 
-/// After which name to begin, and how many to list.
+/// Returns the name to start after and the page size.
 fn page(call: &Call) -> Result<(&str, usize), Fault> {
-    let wrong = |_| Fault::new(StatusCode::BAD_REQUEST, "PAGINATION_NUMBER_INVALID", "`n` has to be a number");
+    let wrong = |_| Fault::new(StatusCode::BAD_REQUEST, "PAGINATION_NUMBER_INVALID", "`n` must be a number");
     let most = call.get("n").map(|text| text.parse::<usize>().map_err(wrong)).transpose()?;
     Ok((call.get("last").unwrap_or_default(), most.unwrap_or(NAMES).min(NAMES)))
 }
 
-/// A page of names. `found` has one more than it shows when there is another page.
+/// Returns one page of names. `found` contains one extra name if there is a next page.
 fn list(call: &Call, mut found: Vec<String>, most: usize, body: impl FnOnce(&[String]) -> Value) -> Response {
     let has_more = found.len() > most;
     found.truncate(most);
@@ -86,7 +88,7 @@ fn list(call: &Call, mut found: Vec<String>, most: usize, body: impl FnOnce(&[St
     response
 }
 
-/// Says where the next page is.
+/// Adds a `Link` header that points to the next page.
 fn link<'a>(response: &mut Response, path: &str, query: impl IntoIterator<Item = (&'a str, &'a str)>) {
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(query).finish();
     if let Ok(link) = HeaderValue::try_from(format!("<{path}?{query}>; rel=\"next\"")) {

@@ -1,5 +1,7 @@
-//! Logging in. Clients send a password only after a challenge, and the oldest of them can read without one only where tokens are given out. So
-//! there is a place that gives tokens: to whoever brings a good login that very login, to all others one that stands for nobody.
+//! Authentication. Clients only send a password after a challenge, and the oldest ones can only
+//! pull anonymously from a registry with token authentication. The registry therefore has a token
+//! endpoint: a client with valid credentials gets a token that encodes them, and a client without
+//! credentials gets an anonymous token.
 
 use axum::response::Response;
 use base64::Engine as _;
@@ -15,9 +17,10 @@ use super::content::json;
 use super::fault::Fault;
 use crate::cluster::{Act, Caller};
 
-/// Where tokens are given out. No repository has a name that begins like this.
+/// The path of the token endpoint. No repository name can start with an underscore.
 pub(super) const TOKENS: &str = "/v2/_token";
-/// Seconds that a client keeps one. It is checked at each request anyway.
+/// How long a client may cache a token. The credentials in it are checked on every request
+/// regardless.
 const KEPT: u64 = 300;
 
 impl Registry {
@@ -35,7 +38,7 @@ impl Registry {
     }
 }
 
-/// Who sends a request: by name and password, or by the token that he got for them.
+/// Extracts the caller from basic credentials or from a token issued for them.
 pub(super) fn caller(headers: &HeaderMap) -> Result<Caller, Fault> {
     let Some(header) = headers.get(header::AUTHORIZATION) else { return Ok(Caller::Anyone) };
     let read = || {
@@ -46,15 +49,16 @@ pub(super) fn caller(headers: &HeaderMap) -> Result<Caller, Fault> {
         Some((name.to_owned(), password.to_owned()))
     };
     let wrong =
-        || Fault::new(StatusCode::BAD_REQUEST, "UNAUTHORIZED", "the login cannot be read: this registry takes a name and a password");
+        || Fault::new(StatusCode::BAD_REQUEST, "UNAUTHORIZED", "invalid Authorization header: this registry expects a user name and password");
     Ok(match read().ok_or_else(wrong)? {
-        // podman and skopeo send this when they know no password.
+        // Podman and Skopeo send this when they have no credentials.
         (name, password) if name.is_empty() && password.is_empty() => Caller::Anyone,
         (name, password) => Caller::Login { name, password },
     })
 }
 
-/// What to do after a refusal: to get a token where this request went, or to send the password there.
+/// Returns the `WWW-Authenticate` challenge: a bearer challenge that points to the token endpoint
+/// on the requested host, or else a basic challenge.
 pub(super) fn challenge(request: &Parts, scheme: &Scheme) -> HeaderValue {
     let basic = HeaderValue::from_static("Basic realm=\"cluster\"");
     let own = request.uri.authority().map(|host| host.as_str());
@@ -63,7 +67,7 @@ pub(super) fn challenge(request: &Parts, scheme: &Scheme) -> HeaderValue {
     if request.uri.path() == TOKENS || !is_plain {
         return basic;
     }
-    // Somebody in front of us may have taken the connection's cover off.
+    // A reverse proxy may have terminated TLS.
     let is_covered = request.headers.get("x-forwarded-proto").is_some_and(|proto| proto == "https");
     let scheme = if is_covered { "https" } else { scheme.as_str() };
     HeaderValue::try_from(format!("Bearer realm=\"{scheme}://{host}{TOKENS}\",service=\"cluster\"")).unwrap_or(basic)

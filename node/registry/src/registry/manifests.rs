@@ -1,4 +1,5 @@
-//! Manifests: kept byte for byte, and known to the cluster when all that they need is there.
+//! The manifest endpoints. A manifest is stored unchanged, and is published to the cluster once all
+//! the blobs that it references are present.
 
 use std::time::Duration;
 
@@ -19,9 +20,9 @@ use crate::depot::Blob;
 use crate::digest::{Algorithm, Digest};
 use crate::manifest::{self, LARGEST, Read};
 
-/// How long the bytes of a manifest may take.
+/// The timeout for receiving a manifest.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Tags that one push may give.
+/// The maximum number of tags in one push.
 const TAGS: usize = 100;
 
 impl Registry {
@@ -48,12 +49,12 @@ impl Registry {
         }
     }
 
-    /// The bytes of a manifest that the cluster knows.
+    /// Opens the blob of a published manifest.
     pub(super) async fn bytes_of(&self, at: &Repository, manifest: &Manifest) -> Result<Blob, Fault> {
         let here = self.depot.read(&manifest.digest).await?;
         let blob = if here.is_some() { here } else { self.open(at, &manifest.digest).await? };
         let lost = || {
-            let why = format!("no node that can be reached has the bytes of {} now", manifest.digest);
+            let why = format!("manifest {} is not available on any reachable node", manifest.digest);
             Fault::new(StatusCode::SERVICE_UNAVAILABLE, "UNAVAILABLE", why)
         };
         blob.ok_or_else(lost)
@@ -63,19 +64,20 @@ impl Registry {
         let tags = tags(call, wanted)?;
         let read = self.store(call, at, wanted, body).await?;
         let digest = read.manifest.digest.clone();
-        // Also of one that is known: somebody may be deleting it, and what it needs would go with it.
+        // Check even a manifest that is already published, because a concurrent delete could remove
+        // it along with its blobs.
         let manifest = self.complete(at, read).await?;
         let subject = manifest.subject.clone();
         self.cluster.publish(&call.caller, at, &tags, manifest).await?;
         Ok(published(at, &digest, subject, &tags))
     }
 
-    /// Takes a manifest in, as content that nobody knows yet.
+    /// Receives a manifest and stores it as a blob, without publishing it.
     async fn store(&self, call: &Call, at: &Repository, wanted: &Wanted, body: Body) -> Result<Read, Fault> {
         let _place = self.readers.acquire().await;
         let bytes = timeout(PATIENCE, receive(call, body)).await.map_err(|_| slow())??;
         let digest = digest(wanted, &bytes)?;
-        let invalid = |why| Fault::new(StatusCode::BAD_REQUEST, "MANIFEST_INVALID", format!("the manifest is refused: {why}"));
+        let invalid = |why| Fault::new(StatusCode::BAD_REQUEST, "MANIFEST_INVALID", format!("invalid manifest: {why}"));
         let read = manifest::read(&bytes, digest.clone(), call.header(header::CONTENT_TYPE)).map_err(invalid)?;
         let (size, now) = (bytes.len() as u64, (self.clock)());
         self.depot.receive(&digest, size, futures::stream::iter([Ok::<_, String>(bytes)]), now).await?;
@@ -83,7 +85,8 @@ impl Registry {
         Ok(read)
     }
 
-    /// The manifest without the parts that may be missing and are. All others have to be there.
+    /// Checks that all referenced blobs exist. Missing blobs that have external URLs are dropped
+    /// from the returned metadata.
     async fn complete(&self, at: &Repository, read: Read) -> Result<Manifest, Fault> {
         let Read { mut manifest, is_index, elsewhere } = read;
         for (digest, size) in std::mem::take(&mut manifest.parts) {
@@ -95,12 +98,12 @@ impl Registry {
             match found {
                 Some(found) if found == size => manifest.parts.push((digest, size)),
                 Some(found) => {
-                    let why = format!("the manifest says that {digest} has {size} bytes, but it has {found}");
+                    let why = format!("the manifest lists {digest} with {size} bytes, but the blob has {found}");
                     return Err(Fault::new(StatusCode::BAD_REQUEST, "SIZE_INVALID", why));
                 }
                 None if elsewhere.contains(&digest) => {}
                 None => {
-                    let why = format!("the manifest needs {digest}, which {at} does not have: push that first");
+                    let why = format!("the manifest references {digest}, which is not in {at}; push it first");
                     return Err(Fault::new(StatusCode::BAD_REQUEST, "MANIFEST_BLOB_UNKNOWN", why));
                 }
             }
@@ -109,23 +112,23 @@ impl Registry {
     }
 }
 
-/// The tags that a push gives. One by digest may name some.
+/// Returns the tags to assign. A push by digest can specify them in `tag` parameters.
 fn tags(call: &Call, wanted: &Wanted) -> Result<Vec<String>, Fault> {
     let Wanted::Tag(tag) = wanted else {
         let tags = call.get_all("tag").map(read_tag).collect::<Result<Vec<_>, _>>()?;
-        let many = || Fault::new(StatusCode::BAD_REQUEST, "TAG_INVALID", format!("more than {TAGS} tags at once"));
+        let many = || Fault::new(StatusCode::BAD_REQUEST, "TAG_INVALID", format!("cannot push more than {TAGS} tags at once"));
         return if tags.len() <= TAGS { Ok(tags) } else { Err(many()) };
     };
     Ok(vec![tag.clone()])
 }
 
 fn slow() -> Fault {
-    Fault::new(StatusCode::REQUEST_TIMEOUT, "MANIFEST_INVALID", "the manifest came too slowly")
+    Fault::new(StatusCode::REQUEST_TIMEOUT, "MANIFEST_INVALID", "timed out receiving the manifest")
 }
 
 async fn receive(call: &Call, body: Body) -> Result<Bytes, Fault> {
     let large = || {
-        let why = format!("a manifest has up to {LARGEST} bytes");
+        let why = format!("the manifest exceeds the limit of {LARGEST} bytes");
         Fault::new(StatusCode::PAYLOAD_TOO_LARGE, "MANIFEST_INVALID", why)
     };
     if call.length().is_some_and(|length| length > LARGEST as u64) {
@@ -142,12 +145,12 @@ async fn receive(call: &Call, body: Body) -> Result<Bytes, Fault> {
     Ok(bytes.into())
 }
 
-/// The digest of what came, which is the one that it was pushed as.
+/// Computes the manifest's digest, and verifies it if the push is by digest.
 fn digest(wanted: &Wanted, bytes: &[u8]) -> Result<Digest, Fault> {
     let Wanted::Digest(expected) = wanted else { return Ok(Digest::of(Algorithm::Sha256, bytes)) };
     let found = Digest::of(expected.algorithm(), bytes);
     let wrong =
-        || Fault::new(StatusCode::BAD_REQUEST, "DIGEST_INVALID", format!("the manifest was pushed as {expected}, but it is {found}"));
+        || Fault::new(StatusCode::BAD_REQUEST, "DIGEST_INVALID", format!("the manifest was pushed as {expected}, but its digest is {found}"));
     if found == *expected { Ok(found.clone()) } else { Err(wrong()) }
 }
 

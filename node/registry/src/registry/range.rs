@@ -1,20 +1,21 @@
-//! Which bytes a `Range` header asks for.
+//! Parses `Range` and `Content-Range` headers.
 
 use std::ops::Range;
 
-/// What to send of something.
+/// The part of a blob to send.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// All of it: nothing else was asked for, or nothing that we know.
+    /// The whole blob, because the header is missing or unsupported.
     Whole,
-    /// These bytes.
+    /// This range of bytes.
     Bytes(Range<u64>),
-    /// Nothing: it has no such bytes.
+    /// The range is outside the blob.
     Beyond,
 }
 
 impl Part {
-    /// Of something that has `size` bytes. Several ranges at once are answered with the whole.
+    /// Parses a `Range` header for a blob of `size` bytes. A request for several ranges gets the
+    /// whole blob.
     pub(crate) fn read(header: Option<&str>, size: u64) -> Self {
         let Some((first, last)) = header.and_then(|text| text.strip_prefix("bytes=")).and_then(|range| range.trim().split_once('-')) else {
             return Self::Whole;
@@ -23,7 +24,7 @@ impl Part {
         if !is_number(first) || !is_number(last) || (first.is_empty() && last.is_empty()) {
             return Self::Whole;
         }
-        // A number that is too large for us is beyond the end of everything.
+        // A number that overflows is beyond the end of any blob.
         let number = |text: &str| text.parse().unwrap_or(u64::MAX);
         let range = match (first, last) {
             ("", last) => size.saturating_sub(number(last))..size,
@@ -34,7 +35,7 @@ impl Part {
     }
 }
 
-/// The first byte of a piece of an upload, from its `Content-Range`, and how many there are.
+/// Parses the `Content-Range` of an upload chunk into its offset and length.
 pub(super) fn read_piece(header: &str) -> Option<(u64, u64)> {
     let range = header.trim().trim_start_matches("bytes").trim_start().trim_start_matches('=');
     let (first, last) = range.split('/').next()?.split_once('-')?;

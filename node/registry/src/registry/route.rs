@@ -1,4 +1,4 @@
-//! What a path asks for. Names of repositories have slashes in them, so a path is read from its end.
+//! Parses request paths. Repository names can contain slashes, so a path is matched from its end.
 
 use http::StatusCode;
 
@@ -7,25 +7,25 @@ use super::login::TOKENS;
 use crate::cluster::Wanted;
 use crate::digest::Digest;
 
-/// Characters that a repository's name may have.
+/// The maximum length of a repository name.
 const NAME: usize = 255;
-/// Characters that a tag may have.
+/// The maximum length of a tag.
 const TAG: usize = 128;
 
-/// What is asked for.
+/// The endpoint that a path refers to.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Route {
-    /// `/v2/`: whether this is a registry, and whether one is logged in.
+    /// `/v2/`, which checks API support and credentials.
     Version,
     /// `/v2/_catalog`
     Catalog,
-    /// What a client needs to log in.
+    /// The token endpoint.
     Token,
-    /// Something of a repository.
+    /// A resource in the named repository.
     Of(String, Thing),
 }
 
-/// What a repository has.
+/// A resource in a repository.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Thing {
     Blob(Digest),
@@ -37,9 +37,9 @@ pub(super) enum Thing {
 }
 
 impl Route {
-    /// Reads a path without its escapes.
+    /// Parses a percent-decoded path.
     pub(super) fn read(path: &str) -> Result<Self, Fault> {
-        let unknown = || Fault::new(StatusCode::NOT_FOUND, "UNSUPPORTED", "this is a registry: its paths begin with /v2/");
+        let unknown = || Fault::new(StatusCode::NOT_FOUND, "UNSUPPORTED", "unknown path: registry API paths start with /v2/");
         if path == TOKENS {
             return Ok(Self::Token);
         }
@@ -67,7 +67,8 @@ pub(super) fn read_digest(text: &str) -> Result<Digest, Fault> {
     text.parse().map_err(|error| Fault::new(StatusCode::BAD_REQUEST, "DIGEST_INVALID", error))
 }
 
-/// The name of a repository: words of small letters and digits, joined by `.`, `_`, `__` or any number of `-`, in parts.
+/// Validates a repository name. Each path component consists of lowercase letters and digits,
+/// separated by `.`, `_`, `__` or any number of `-`.
 pub(super) fn read_name(text: &str) -> Result<String, Fault> {
     let is_joint = |joint: &str| matches!(joint, "." | "_" | "__") || joint.bytes().all(|byte| byte == b'-');
     let is_part = |part: &str| {
@@ -79,7 +80,7 @@ pub(super) fn read_name(text: &str) -> Result<String, Fault> {
     }
     let shown: String = text.chars().take(NAME).flat_map(char::escape_debug).collect();
     let why =
-        format!("`{shown}` is no name for a repository: up to {NAME} lower-case letters, digits and single `.`, `_`, `-` between them");
+        format!("invalid repository name `{shown}`: use up to {NAME} lowercase letters and digits, separated by `.`, `_`, `-` or `/`");
     Err(Fault::new(StatusCode::BAD_REQUEST, "NAME_INVALID", why))
 }
 
@@ -90,7 +91,7 @@ pub(super) fn read_tag(text: &str) -> Result<String, Fault> {
         return Ok(text.to_owned());
     }
     let shown: String = text.chars().take(TAG).flat_map(char::escape_debug).collect();
-    let why = format!("`{shown}` is no tag: up to {TAG} letters, digits, `_`, `.` and `-`, and neither of the last two first");
+    let why = format!("invalid tag `{shown}`: use up to {TAG} letters, digits, `_`, `.` and `-`, not starting with `.` or `-`");
     Err(Fault::new(StatusCode::BAD_REQUEST, "TAG_INVALID", why))
 }
 

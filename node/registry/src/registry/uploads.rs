@@ -1,4 +1,4 @@
-//! Sending blobs: in one request or in pieces, or not at all when another repository has them.
+//! The blob upload endpoints: monolithic uploads, chunked uploads and cross-repository mounts.
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -16,7 +16,7 @@ use crate::digest::Digest;
 use crate::patience::patiently;
 
 impl Registry {
-    /// Begins an upload, or makes one needless.
+    /// Starts an upload, unless the blob can be mounted from another repository.
     pub(super) async fn begin(&self, call: &Call, at: &Repository, body: Body) -> Result<Response, Fault> {
         call.only(&[Method::POST])?;
         if let Some(digest) = call.get("mount") {
@@ -36,8 +36,8 @@ impl Registry {
         }
     }
 
-    /// Gives a repository what another one has, if the caller may read that; whether it did. When he names none, those are tried to which it is
-    /// promised.
+    /// Mounts a blob from another repository that the caller may read, and returns whether that
+    /// succeeded. Without a `from` parameter, tries the repositories that have a lease on the blob.
     async fn mount(&self, call: &Call, at: &Repository, digest: &Digest) -> Result<bool, Fault> {
         let now = (self.clock)();
         let sources = match call.get("from") {
@@ -47,7 +47,8 @@ impl Registry {
         for name in sources {
             let source = Repository { mirrored: None, name };
             let may_read = self.cluster.admit(&call.caller, Some(&source), Act::Pull).await.is_ok();
-            // It has to be here, or arriving: no manifest of this repository can say yet where it is.
+            // The blob must be stored or downloading on this node, because no manifest in this
+            // repository records its location yet.
             if may_read && self.open(&source, digest).await?.is_some() && self.depot.hold(digest, &at.to_string(), now).await? {
                 return Ok(true);
             }
@@ -64,7 +65,7 @@ impl Registry {
             }
             Method::PUT => {
                 let digest = call.get("digest").ok_or_else(|| {
-                    Fault::new(StatusCode::BAD_REQUEST, "DIGEST_INVALID", "the end of an upload names its content: `?digest=sha256:…`")
+                    Fault::new(StatusCode::BAD_REQUEST, "DIGEST_INVALID", "completing an upload requires a digest: `?digest=sha256:…`")
                 })?;
                 self.finish(at, upload, piece(call)?, body, &read_digest(digest)?).await
             }
@@ -98,7 +99,8 @@ impl Registry {
     }
 }
 
-/// An upload in one request. Its client never hears its name, so nobody can go on with it when that breaks.
+/// Cancels a single-request upload when dropped. The client never learns its ID, so it cannot be
+/// resumed.
 struct Nameless<'a> {
     depot: &'a Depot,
     upload: &'a str,
@@ -106,18 +108,18 @@ struct Nameless<'a> {
 
 impl Drop for Nameless<'_> {
     fn drop(&mut self) {
-        // There is none when it was finished.
+        // The upload no longer exists if it was completed.
         let _ = self.depot.cancel(self.upload);
     }
 }
 
-/// Where a piece of an upload begins, when the client says so.
+/// Returns the offset of an upload chunk, if the client specified it.
 fn piece(call: &Call) -> Result<Option<u64>, Fault> {
     let Some(header) = call.header(header::CONTENT_RANGE) else { return Ok(None) };
     let wrong = |why: &str| Fault::new(StatusCode::BAD_REQUEST, "SIZE_INVALID", why);
-    let (first, length) = read_piece(header).ok_or_else(|| wrong("`Content-Range` has to be the first and the last byte: `0-1023`"))?;
+    let (first, length) = read_piece(header).ok_or_else(|| wrong("`Content-Range` must give the first and last byte, such as `0-1023`"))?;
     if call.length().is_some_and(|sent| sent != length) {
-        return Err(wrong("`Content-Range` and `Content-Length` do not agree"));
+        return Err(wrong("`Content-Range` does not match `Content-Length`"));
     }
     Ok(Some(first))
 }
@@ -131,7 +133,8 @@ fn created(at: &Repository, digest: &Digest) -> Response {
     (StatusCode::CREATED, [(header::LOCATION, location), (DIGEST, digest.to_string())]).into_response()
 }
 
-/// Where to send more, and the last byte that came. Nothing is said like one byte: the specification knows no other form.
+/// Returns the headers with an upload's URL and received range. An empty upload is reported as
+/// `0-0`, because the specification has no form for it.
 fn progress(at: &Repository, upload: &str, length: u64) -> [(HeaderName, String); 3] {
     [
         (header::LOCATION, format!("/v2/{}/blobs/uploads/{upload}", at.name)),

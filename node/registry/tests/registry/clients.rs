@@ -1,4 +1,5 @@
-//! What real clients were seen to send: docker's old daemon, containerd, podman and its kin, crane. Each goes its own way to the same end.
+//! Replays the request sequences of real clients: Docker's classic daemon, containerd, Podman and
+//! related tools, and crane.
 
 use cluster_registry::{Algorithm, Digest};
 use http::Method;
@@ -42,7 +43,7 @@ async fn containerd_pushes_with_one_put_and_mounts_without_escapes() {
     assert_eq!(mounted.status, 201);
     assert_eq!(manifest(&server, "team/other", &layer).await.status, 201);
     let escaped = format!("/v2/team/other/blobs/{}", layer.to_string().replace(':', "%3A"));
-    assert_eq!(server.head(&escaped).await.status, 200, "some escape the colon");
+    assert_eq!(server.head(&escaped).await.status, 200, "some clients escape the colon");
 }
 
 #[tokio::test]
@@ -77,7 +78,8 @@ async fn crane_mounts_with_an_origin_and_deletes_by_tag() {
     assert_eq!(server.delete("/v2/copy/manifests/latest").await.status, 202);
 }
 
-/// What a client does with a refusal: it goes where that sends it, with the password or without, and comes back with what it got.
+/// Follows an authentication challenge as a client does, requesting a token with or without a
+/// password.
 async fn log_in(server: &Server, refused: &Answer, basic: Option<&str>) -> Answer {
     let challenge = refused.header("www-authenticate");
     let realm = challenge.strip_prefix("Bearer realm=\"").unwrap().split('"').next().unwrap();
@@ -89,7 +91,7 @@ async fn log_in(server: &Server, refused: &Answer, basic: Option<&str>) -> Answe
 #[tokio::test]
 async fn who_reads_needs_no_login_and_who_writes_does() {
     let server = Server::with(Memory::new(Some("secret".to_owned())), tempdir().unwrap()).await;
-    // me:secret, me:wrong, and what podman sends for nobody.
+    // These are me:secret, me:wrong, and Podman's anonymous credentials.
     let (good, bad, nobody) = ("Basic bWU6c2VjcmV0", "Basic bWU6d3Jvbmc=", "Basic Og==");
     let refused = server.get("/v2/").await;
     assert_eq!(refused.fault(), (401, "UNAUTHORIZED".to_owned()));
@@ -132,8 +134,8 @@ async fn what_a_client_was_told_to_be_there_stays_until_its_manifest_comes() {
     assert_eq!(server.head(&format!("/v2/app/blobs/{layer}")).await.status, 200);
     assert_eq!(server.delete(&format!("/v2/app/manifests/{digest}")).await.status, 202);
     server.pass(59).await;
-    assert_eq!(manifest(&server, "app", &layer).await.status, 201, "it was promised");
+    assert_eq!(manifest(&server, "app", &layer).await.status, 201, "the layer is leased");
     server.delete(&format!("/v2/app/manifests/{digest}")).await;
     server.pass(61).await;
-    assert_eq!(server.depot.content().await.unwrap(), [], "nobody needs it, and nobody was told of it");
+    assert_eq!(server.depot.content().await.unwrap(), [], "the blobs are neither referenced nor leased");
 }

@@ -1,5 +1,6 @@
-//! The cases of the specification's conformance program, so that nobody needs Go to see them: every way to send and to get a blob, every kind of
-//! manifest, lists, referrers and deletes, by both algorithms.
+//! The cases of the OCI distribution conformance suite, ported so that they run without Go: all
+//! upload and download modes, all manifest kinds, lists, referrers and deletes, with both digest
+//! algorithms.
 
 use cluster_registry::{Algorithm, Digest};
 use http::Method;
@@ -10,30 +11,30 @@ use crate::server::{Answer, INDEX, MANIFEST, Server, descriptor, image};
 const UPLOADS: &str = "/v2/team/app/blobs/uploads/";
 const ARTIFACT: &str = "application/vnd.example.thing";
 
-/// Content that differs by its seed.
+/// Returns content that depends on `seed`.
 fn content(seed: u8, length: usize) -> Vec<u8> {
     (0..length).map(|at| u8::try_from(at % 251).unwrap() ^ seed).collect()
 }
 
-/// How a blob is sent.
+/// How a blob is uploaded.
 #[derive(Debug, Clone, Copy)]
 enum Way {
-    /// All in the first request.
+    /// All data is in the initial POST.
     Post,
-    /// All in the last.
+    /// All data is in the final PUT.
     Put,
-    /// In one piece that does not say how long it is.
+    /// One PATCH without a content length.
     Stream,
-    /// In pieces, after which comes an empty end.
+    /// Several chunks, followed by an empty PUT.
     Pieces,
-    /// In pieces, of which the last is the end.
+    /// Several chunks, the last of which is in the final PUT.
     LastPiece,
 }
 
 impl Way {
     const ALL: [Self; 5] = [Self::Post, Self::Put, Self::Stream, Self::Pieces, Self::LastPiece];
 
-    /// Sends content as what has this digest; the last answer.
+    /// Uploads content under this digest and returns the last response.
     async fn send(self, server: &Server, digest: &Digest, bytes: &[u8]) -> Answer {
         let post = |path: String, body: Vec<u8>| async move { server.send(Method::POST, &path, &[], body).await };
         if let Self::Post = self {
@@ -91,7 +92,7 @@ async fn a_blob_can_be_sent_in_every_way_and_is_then_there() {
             assert_eq!((head.status.as_u16(), head.header("content-length"), head.digest()), (200, "2500", digest));
             assert_eq!(server.get(&path).await.body, bytes);
             assert_eq!(server.delete(&path).await.status, 202);
-            assert_eq!(server.head(&path).await.status, 404, "it is gone at once");
+            assert_eq!(server.head(&path).await.status, 404, "the blob is deleted immediately");
             assert_eq!(server.delete(&path).await.status, 404);
         }
     }
@@ -175,7 +176,7 @@ async fn a_blob_is_mounted_from_a_repository_that_has_it() {
     let missing = Digest::of(Algorithm::Sha256, b"never sent");
     let begun = server.send(Method::POST, &format!("{UPLOADS}?mount={missing}&from=team/base"), &[], "").await;
     let sent = server.send(Method::PUT, &format!("{}?digest={missing}", begun.location()), &[], "never sent").await;
-    assert_eq!((begun.status.as_u16(), sent.status.as_u16()), (202, 201), "the client sends it then");
+    assert_eq!((begun.status.as_u16(), sent.status.as_u16()), (202, 201), "the client falls back to uploading");
 }
 
 #[tokio::test]
@@ -194,9 +195,9 @@ async fn parts_of_a_blob_are_sent_as_asked() {
     }
 }
 
-/// Pushes a manifest, and looks whether it is then there under all its names, byte for byte.
+/// Pushes a manifest and checks that it is served unchanged under each of its references.
 async fn check_manifest(server: &Server, tag: &str, algorithm: Algorithm, manifest: &Value) -> Digest {
-    // As nobody would write it again.
+    // Use unusual formatting that reserialization would not preserve.
     let text = format!(" {manifest:#}\n ");
     let digest = Digest::of(algorithm, text.as_bytes());
     let media_type = manifest["mediaType"].as_str().unwrap();
@@ -353,7 +354,7 @@ async fn a_tag_goes_alone_and_a_manifest_with_its_tags() {
     assert_eq!(server.delete(&path("v1")).await.fault(), (404, "MANIFEST_UNKNOWN".to_owned()));
     assert_eq!(server.get(&path("v2")).await.status, 200);
     let layer = format!("/v2/team/app/blobs/{}", Digest::of(Algorithm::Sha256, b"layer"));
-    assert_eq!(server.delete(&layer).await.fault(), (405, "UNSUPPORTED".to_owned()), "a manifest needs it");
+    assert_eq!(server.delete(&layer).await.fault(), (405, "UNSUPPORTED".to_owned()), "a manifest references the blob");
     assert_eq!(server.delete(&path(&digest.to_string())).await.status, 202);
     for reference in ["v2", &digest.to_string()] {
         assert_eq!(server.get(&path(reference)).await.status, 404);
@@ -367,7 +368,7 @@ async fn what_a_push_needs_stays_also_when_it_was_known() {
     let digest = server.push_image("team/app", "v1", b"layer").await;
     let manifest = server.get("/v2/team/app/manifests/v1").await.json();
     server.pass(120).await;
-    // Somebody else deletes it at the same time, and the push comes last.
+    // Simulate a concurrent delete by another client, after which the push completes.
     assert_eq!(server.put("team/app", "v2", MANIFEST, &manifest).await.status, 201);
     assert_eq!(server.delete(&format!("/v2/team/app/manifests/{digest}")).await.status, 202);
     server.pass(30).await;

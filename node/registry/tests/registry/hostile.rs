@@ -1,4 +1,4 @@
-//! What strangers may try, and what disks and connections do at the worst moment.
+//! Tests for malicious requests, full disks and dropped connections.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -17,7 +17,8 @@ use tokio::time::timeout;
 use crate::memory::Memory;
 use crate::server::{INDEX, MANIFEST, Server, descriptor, image};
 
-/// Sends a request as it is written here, which clients of our own would not; what comes until the connection ends.
+/// Sends a raw request that an HTTP client would normalize or reject, and reads until the
+/// connection is closed.
 async fn raw(server: &Server, request: &str) -> String {
     let mut stream = TcpStream::connect(server.url.trim_start_matches("http://")).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();
@@ -105,13 +106,13 @@ async fn uploads_that_are_left_make_way() {
     let start = Timestamp::of(std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap());
     let minutes = |minutes: u64| start.plus(Duration::from_secs(60 * minutes));
     let count = (0..10_000).take_while(|_| depot.begin("one", minutes(0)).is_ok()).count();
-    assert!((1000..10_000).contains(&count), "{count} were begun");
-    assert!(matches!(depot.begin("one", minutes(5)), Err(DepotError::Crowded)), "they may go on");
-    depot.begin("another", minutes(5)).expect("one client does not take the places of all");
+    assert!((1000..10_000).contains(&count), "{count} uploads were started");
+    assert!(matches!(depot.begin("one", minutes(5)), Err(DepotError::Crowded)), "the uploads are not idle yet");
+    depot.begin("another", minutes(5)).expect("one client cannot use all upload slots");
     let begun = depot.begin("one", minutes(20)).unwrap();
     assert_eq!(depot.append(&begun, None, futures::stream::iter([Ok::<_, String>("bytes".into())])).await.unwrap(), 5);
     depot.collect(|_| false, minutes(25 * 60)).unwrap();
-    assert!(matches!(depot.offset(&begun), Err(DepotError::NoUpload)), "left for a day");
+    assert!(matches!(depot.offset(&begun), Err(DepotError::NoUpload)), "the upload expires after a day");
     assert_eq!(std::fs::read_dir(folder.path().join("uploads")).unwrap().count(), 0);
 }
 
@@ -132,7 +133,7 @@ async fn a_push_that_breaks_goes_on_where_it_was() {
     assert_eq!(server.send(Method::PUT, &format!("{}?digest={digest}", begun.location()), &[], "").await.status, 201);
 }
 
-/// A disk of a few megabytes; gone at the end of the test.
+/// A file system of a few megabytes that is unmounted when dropped.
 struct Small(std::path::PathBuf);
 
 impl Drop for Small {
@@ -141,7 +142,7 @@ impl Drop for Small {
     }
 }
 
-/// A registry on one.
+/// Starts a registry on a small file system.
 async fn small() -> (Server, Small) {
     let folder = tempfile::tempdir().unwrap();
     let disk = Small(folder.path().to_owned());
@@ -173,7 +174,7 @@ async fn uploads_without_an_end_fill_no_disk_for_long() {
     let path = format!("/v2/app/blobs/uploads/?digest={}", Digest::of(Algorithm::Sha256, &half));
     assert_eq!(server.send(Method::POST, &path, &[], half.clone()).await.status, 507);
     server.pass(0).await;
-    assert_eq!(server.get(begun.location()).await.status, 204, "its client may come back");
+    assert_eq!(server.get(begun.location()).await.status, 204, "the client may still resume the upload");
     assert_eq!(server.send(Method::POST, &path, &[], half.clone()).await.status, 507);
     server.pass(11).await;
     assert_eq!(server.get(begun.location()).await.status, 404);
@@ -206,10 +207,10 @@ async fn one_address_cannot_take_all_connections() {
     let address = server.url.trim_start_matches("http://");
     let mut open = Vec::new();
     for _ in 0..300 {
-        // One after the other: the kernel forgets some of a crowd.
+        // Connect sequentially, because the kernel drops some connections of a burst.
         open.push(TcpStream::connect(address).await.unwrap());
     }
-    // The rest of them stay open for a minute.
+    // The other connections stay open for a minute.
     let closed = open.iter_mut().map(|stream| stream.read_u8()).collect::<FuturesUnordered<_>>().take(40).count();
     assert!(timeout(Duration::from_secs(30), closed).await.is_ok());
     drop(open);

@@ -1,4 +1,5 @@
-//! A registry that is killed in the middle of pushes keeps all that it had acknowledged, also while what nothing needs is being deleted.
+//! Tests that a registry keeps all acknowledged data when it is killed during pushes and garbage
+//! collection.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -11,7 +12,7 @@ use reqwest::Client;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
-/// `examples/alone.rs` as a process of its own.
+/// A child process that runs `examples/alone.rs`.
 struct Alone {
     process: Child,
     url: String,
@@ -35,7 +36,7 @@ fn content(seed: u32) -> Vec<u8> {
     seed.to_le_bytes().repeat(usize::try_from(seed % 60_000).unwrap() + 1)
 }
 
-/// Pushes one blob after the other until the registry is gone; those that it acknowledged.
+/// Pushes blobs until the registry stops responding. Returns the seeds of the acknowledged blobs.
 async fn push(client: &Client, url: &str, seeds: impl Iterator<Item = u32>) -> Vec<u32> {
     let mut acknowledged = Vec::new();
     for seed in seeds {

@@ -1,7 +1,7 @@
-//! The registry as clients meet it: over HTTP, on a port, with a depot on the disk and a cluster in memory.
+//! Tests the registry over HTTP, with a blob store on disk and an in-memory cluster.
 //!
-//! `conformance` has the cases of the specification's own program, `clients` what docker, podman and containerd were seen to send, `hostile`
-//! what strangers may try.
+//! `conformance` has the cases of the OCI conformance suite, `clients` replays requests from
+//! Docker, Podman and containerd, and `hostile` covers malicious input.
 
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
 

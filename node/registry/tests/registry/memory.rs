@@ -1,4 +1,5 @@
-//! A cluster in memory: repositories with their manifests and tags. Everybody may read; who is to write as somebody says so with a password.
+//! An in-memory [`Cluster`] for tests. Anyone may read; writing requires the password, if one is
+//! set.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -7,10 +8,10 @@ use std::sync::Mutex;
 use async_trait::async_trait;
 use cluster_registry::{Act, Caller, Cluster, Digest, Manifest, Refusal, Repository, Wanted};
 
-/// See the module.
+/// Repositories with their manifests and tags.
 #[derive(Default)]
 pub(crate) struct Memory {
-    /// What writing needs, if anything.
+    /// The password that writes require, if any.
     password: Option<String>,
     repositories: Mutex<BTreeMap<String, Contents>>,
 }
@@ -26,7 +27,7 @@ impl Memory {
         Self { password, ..Self::default() }
     }
 
-    /// Whether any manifest needs this content.
+    /// Returns whether any manifest references this blob.
     pub(crate) fn needs(&self, digest: &Digest) -> bool {
         self.repositories.lock().unwrap().values().any(|contents| contents.size(digest).is_some())
     }

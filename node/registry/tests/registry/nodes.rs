@@ -1,4 +1,4 @@
-//! Content between nodes, and content that is read while it arrives.
+//! Tests for blob transfers between nodes, and for reading blobs while they are downloaded.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::server::Server;
 
 const NOW: Timestamp = Timestamp(1_000_000_000_000);
 
-/// A depot, and a stream into it that the test feeds.
+/// A blob store with a download whose chunks the test supplies.
 struct Arriving {
     depot: Arc<Depot>,
     pieces: mpsc::Sender<Result<Bytes, String>>,
@@ -64,7 +64,7 @@ async fn what_arrives_can_be_read_at_once_but_for_its_end() {
     assert_eq!(reader.next().await.unwrap().unwrap(), "one ");
     arriving.send("two three").await;
     assert_eq!(reader.next().await.unwrap().unwrap(), "two thre");
-    assert!(timeout(Duration::from_millis(20), reader.next()).await.is_err(), "it is not checked yet");
+    assert!(timeout(Duration::from_millis(20), reader.next()).await.is_err(), "the digest is not verified yet");
     drop(arriving.pieces);
     assert_eq!(reader.next().await.unwrap().unwrap(), "e");
     assert!(reader.next().await.is_none());
@@ -129,7 +129,7 @@ async fn nodes_hold_read_and_write_content_of_each_other() {
     assert_eq!(other.depot.content().await.unwrap(), [(digest.clone(), 7)]);
     assert_eq!(other.get(&format!("/v2/team/app/blobs/{digest}")).await.status, 404, "no repository has it there");
     other.pass(59).await;
-    assert_eq!(other.depot.content().await.unwrap().len(), 1, "it waits for its manifest");
+    assert_eq!(other.depot.content().await.unwrap().len(), 1, "the blob is leased until its manifest arrives");
     other.pass(2).await;
     assert_eq!(other.depot.content().await.unwrap(), []);
 }
@@ -138,7 +138,7 @@ fn source(peer: &str, follow: bool) -> Source {
     Source { peer: peer.to_owned(), follow }
 }
 
-/// A node that dies in the middle of its answer.
+/// Starts a node that disconnects in the middle of its response.
 async fn dying(begins: &'static str, length: usize) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -171,7 +171,7 @@ async fn a_node_gives_on_what_is_still_arriving() {
 async fn a_read_goes_on_at_another_node() {
     let (one, two, client) = (Server::begin().await, Server::begin().await, Client::new());
     let digest = one.push("app", b"in the middle").await;
-    // It asks itself too, but not for what it has yet to get.
+    // The node lists itself as a source too, but does not follow its own download.
     let dying_one = dying("in the", 13).await;
     let sources = [source(&two.url, false), source(&dying_one, true), source("http://127.0.0.1:1", true), source(&one.url, false)];
     let stream = client::read_any(client.clone(), sources, digest.clone(), 13);

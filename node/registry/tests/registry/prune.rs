@@ -1,7 +1,7 @@
-//! Four clients push, copy, pull and delete images of the same few layers, while what nothing needs is deleted all the time. None of them sees
-//! an error, and no image is damaged.
+//! Four clients push, mount, pull and delete images that share a few layers, while garbage
+//! collection runs continuously. No client may see an error or a corrupt image.
 //!
-//! `CLUSTER_REGISTRY_ROUNDS=100` does that many times as much.
+//! Set `CLUSTER_REGISTRY_ROUNDS=100` to run 100 rounds.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -16,12 +16,12 @@ use rand::{Rng as _, SeedableRng as _};
 
 use crate::server::{MANIFEST, Server, descriptor, image};
 
-/// Images that each client pushes in a round.
+/// The number of images that each client pushes per round.
 const IMAGES: u64 = 15;
-/// Different layers.
+/// The number of distinct layers.
 const LAYERS: u32 = 12;
 
-/// One that uses the registry as people do: what he has pushed he finds again, until he deletes it.
+/// A simulated client that expects to find every image it has pushed until it deletes it.
 struct Client<'a> {
     server: &'a Server,
     repository: String,
@@ -40,7 +40,8 @@ impl Client<'_> {
         answer
     }
 
-    /// As clients do: it is asked for first, then mounted from somewhere, and sent when that does not help.
+    /// Pushes a blob as real clients do: checks whether it exists, tries to mount it, and otherwise
+    /// uploads it.
     async fn bring(&mut self, bytes: Vec<u8>) -> (Digest, usize) {
         let (digest, size) = (Digest::of(Algorithm::Sha256, &bytes), bytes.len());
         let uploads = format!("/v2/{}/blobs/uploads/", self.repository);
@@ -76,7 +77,7 @@ impl Client<'_> {
         assert_eq!(Digest::of(Algorithm::Sha256, &got.body), digest);
         for (seed, descriptor) in layers.iter().zip(got.json()["layers"].as_array().unwrap()) {
             let path = format!("/v2/{}/blobs/{}", self.repository, descriptor["digest"].as_str().unwrap());
-            assert!(self.send(Method::GET, &path, Vec::new(), 200).await.body == layer(*seed), "{path} is damaged");
+            assert!(self.send(Method::GET, &path, Vec::new(), 200).await.body == layer(*seed), "{path} is corrupt");
         }
     }
 
@@ -112,7 +113,8 @@ async fn nobody_notices_that_the_rest_is_deleted() {
             chance: StdRng::seed_from_u64(seed + number),
             images: Vec::new(),
         };
-        // Time passes with the work, so that a promise ends after some images and never while one is pushed.
+        // Time advances with the work, so that leases expire after a few images but never during a
+        // push.
         let prune = async {
             let mut passed = 0;
             loop {
@@ -130,7 +132,7 @@ async fn nobody_notices_that_the_rest_is_deleted() {
             }
         }
         server.pass(61).await;
-        assert_eq!(server.depot.content().await.unwrap(), [], "nothing needs it");
+        assert_eq!(server.depot.content().await.unwrap(), [], "no blob is referenced any more");
     }
 }
 

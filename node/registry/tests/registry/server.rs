@@ -1,4 +1,4 @@
-//! A registry on a port of its own, and what tests send to it.
+//! A test registry on an ephemeral port, with methods for sending requests to it.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -20,20 +20,20 @@ use crate::memory::Memory;
 pub(crate) const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 pub(crate) const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 
-/// See the module. It ends with the test.
+/// A running registry that stops when dropped.
 pub(crate) struct Server {
     /// `http://127.0.0.1:PORT`
     pub(crate) url: String,
     pub(crate) depot: Arc<Depot>,
     pub(crate) cluster: Arc<Memory>,
     pub(crate) client: Client,
-    /// Milliseconds that its clock is ahead.
+    /// The offset of the registry's clock in milliseconds.
     ahead: Arc<AtomicU64>,
     served: AbortHandle,
     _folder: TempDir,
 }
 
-/// An answer, read to its end.
+/// A fully buffered response.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,
@@ -55,7 +55,7 @@ impl Server {
         let registry = Arc::new(Registry::new(Arc::clone(&depot), cluster.clone(), Arc::clone(&clock)));
         let routes = registry.routes(Scheme::HTTP).merge(peers::routes(
             Arc::clone(&depot),
-            Box::new(|_, _| Box::pin(async { Err("there is nobody outside".to_owned()) })),
+            Box::new(|_, _| Box::pin(async { Err("there is no external registry".to_owned()) })),
             clock,
         ));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -64,7 +64,7 @@ impl Server {
         Self { url, depot, cluster, client: Client::new(), ahead, served, _folder: folder }
     }
 
-    /// Lets time pass, and deletes what nothing needs then.
+    /// Advances the clock and runs garbage collection.
     pub(crate) async fn pass(&self, minutes: u64) {
         let ahead = self.ahead.fetch_add(minutes * 60_000, Ordering::Relaxed) + minutes * 60_000;
         let now = Timestamp(Timestamp::of(SystemTime::UNIX_EPOCH.elapsed().unwrap()).0 + ahead);
@@ -72,7 +72,7 @@ impl Server {
         tokio::task::spawn_blocking(move || depot.collect(|digest| cluster.needs(digest), now)).await.unwrap().unwrap();
     }
 
-    /// Sends a request to a path, or to the `Location` of an answer.
+    /// Sends a request to a path, such as the `Location` of an earlier response.
     pub(crate) async fn send(&self, method: Method, path: &str, headers: &[(&str, &str)], body: impl Into<Body>) -> Answer {
         let mut request = self.client.request(method, format!("{}{path}", self.url)).body(body);
         for (name, value) in headers {
@@ -140,12 +140,12 @@ impl Answer {
         serde_json::from_slice(&self.body).unwrap()
     }
 
-    /// The code of the error that it tells of.
+    /// Returns the error code in the response body.
     pub(crate) fn code(&self) -> String {
         self.json()["errors"][0]["code"].as_str().unwrap().to_owned()
     }
 
-    /// Its status and the code of its error.
+    /// Returns the status and the error code.
     pub(crate) fn fault(&self) -> (u16, String) {
         (self.status.as_u16(), self.code())
     }
