@@ -1,4 +1,6 @@
-//! The containers of this host: plain ones, and to look at and enter those of tasks. What a verb means is `cluster-standalone`'s; here are docker's forms.
+//! The container endpoints. They manage this host's standalone containers, and can inspect and
+//! attach to the containers of tasks. `cluster-standalone` implements the operations; this module
+//! converts to and from Docker's formats.
 
 mod archive;
 mod attach;
@@ -49,7 +51,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     POST "/commit" Full => commit::commit,
 };
 
-/// The container that a call's path names.
+/// Returns the container that the request path refers to.
 pub(crate) async fn named<'a>(engine: &'a Engine, call: &Call) -> Result<(&'a Arc<Plain>, Arc<Container>), Fault> {
     let plain = engine.plain()?;
     Ok((plain, plain.find(&call.object).await?))

@@ -1,4 +1,5 @@
-//! `docker system df`: what images, containers, volumes and the build cache use on this host.
+//! `docker system df`: the disk usage of images, containers, volumes and the build cache on this
+//! host.
 
 use std::sync::Arc;
 
@@ -50,7 +51,7 @@ fn summaries(lists: &Value, verbose: bool) -> Value {
     })
 }
 
-/// `size` is the JSON pointer to an item's size in bytes.
+/// Summarizes one list. `size` is the JSON pointer to an item's size in bytes.
 fn summary(list: &Value, size: &str, is_active: fn(&Value) -> bool, verbose: bool) -> Value {
     let (active, unused): (Vec<&Value>, Vec<&Value>) = list.as_array().into_iter().flatten().partition(|item| is_active(item));
     let bytes = |items: &[&Value]| items.iter().filter_map(|item| item.pointer(size)?.as_u64()).sum::<u64>();

@@ -1,4 +1,5 @@
-//! Which function answers a request, and who may ask. Each noun has its table; this finds the line.
+//! Routes requests to handlers, and defines the access level that each requires. Each resource
+//! module has its own endpoint table.
 
 use std::sync::Arc;
 
@@ -8,25 +9,27 @@ use crate::engine::Engine;
 use crate::wire::{Answer, Call};
 use crate::{container, exec, image, network, swarm, system, volume};
 
-/// What a caller may do.
+/// A caller's access level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Access {
-    /// See what there is and what happens. No file, content or key is shown.
+    /// May list and inspect objects and follow events, but not read files, contents or keys.
     Read,
-    /// Everything: as much as root on every host.
+    /// May do everything, which is equivalent to root on every host.
     Full,
 }
 
-/// One call of the API.
+/// One API endpoint.
 pub(crate) struct Endpoint {
     pub(crate) method: &'static str,
-    /// `{id}` stands for one segment, `{name}` for an image's name, which has slashes.
+    /// The path pattern. `{id}` matches one segment, and `{name}` matches an image name, which may
+    /// contain slashes.
     pub(crate) path: &'static str,
     pub(crate) needs: Access,
     pub(crate) answer: fn(Arc<Engine>, Call) -> BoxFuture<'static, Answer>,
 }
 
-/// A table of endpoints: `GET "/containers/{id}/json" Read => inspect,` with `async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer`.
+/// Defines a table of endpoints: `GET "/containers/{id}/json" Read => inspect,` with
+/// `async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult`.
 macro_rules! endpoints {
     ($($method:ident $path:literal $needs:ident => $answer:path,)*) => {
         &[$($crate::endpoints::Endpoint {
@@ -39,14 +42,14 @@ macro_rules! endpoints {
 }
 pub(crate) use endpoints;
 
-/// All of them.
+/// Returns all endpoints.
 pub(crate) fn all() -> impl Iterator<Item = &'static Endpoint> {
     [system::ENDPOINTS, container::ENDPOINTS, exec::ENDPOINTS, network::ENDPOINTS, volume::ENDPOINTS, image::ENDPOINTS, swarm::ENDPOINTS]
         .into_iter()
         .flatten()
 }
 
-/// The first endpoint that fits, and what stands in the path for its object.
+/// Returns the first matching endpoint and the value of its path parameter.
 pub(crate) fn find<'a>(method: &str, path: &'a str) -> Option<(&'static Endpoint, &'a str)> {
     all().filter(|endpoint| endpoint.method == method).find_map(|endpoint| Some((endpoint, object(endpoint.path, path)?)))
 }
@@ -55,7 +58,7 @@ fn object<'a>(pattern: &str, path: &'a str) -> Option<&'a str> {
     let Some((front, rest)) = pattern.split_once('{') else { return (pattern == path).then_some("") };
     let (kind, back) = rest.split_once('}')?;
     let object = path.strip_prefix(front)?.strip_suffix(back)?;
-    // A container's name may be given with the slash that it is listed with.
+    // A container name may include the leading slash that it is listed with.
     let object = object.strip_prefix('/').unwrap_or(object);
     (!object.is_empty() && (kind == "name" || !object.contains('/'))).then_some(object)
 }

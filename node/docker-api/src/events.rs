@@ -1,4 +1,4 @@
-//! `docker events`: what happens on this host, and on a manager what happens in the cluster.
+//! `docker events`: streams this host's events and, on a manager, the cluster's events.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,13 +13,13 @@ use crate::engine::Engine;
 use crate::swarm;
 use crate::wire::{Answer, Call, Filters, go, reply};
 
-/// Filters that name one thing, by its kind.
+/// The filters that select one object of a given type.
 const KINDS: [&str; 10] = ["container", "image", "network", "volume", "service", "node", "secret", "config", "daemon", "plugin"];
 
 pub(crate) async fn events(engine: &Arc<Engine>, call: Call) -> Answer {
     let filters = call.filters(&[KINDS.as_slice(), &["type", "event", "label", "scope"]].concat())?;
     let (since, until) = (call.moment("since")?, call.moment("until")?);
-    // `since=0` asks for all that is known.
+    // `since=0` requests all retained events.
     let since = since.or((!call.text("since").is_empty() || until.is_some()).then_some(1));
     let own = engine
         .journal
@@ -27,7 +27,7 @@ pub(crate) async fn events(engine: &Arc<Engine>, call: Call) -> Answer {
         .take_while(move |event| std::future::ready(event.as_ref().is_none_or(|event| until.is_none_or(|until| event.at_ns <= until))));
     let own = own.map(|event| event.map(|event| Arc::new(shown(&event)))).boxed();
     let own = match until {
-        // What is there comes before the end, also when that is past.
+        // Send buffered events before ending the stream, even if `until` is in the past.
         Some(until) => {
             stream::select_with_strategy(own.map(Some), end(until).into_stream().map(|()| None), |(): &mut ()| stream::PollNext::Left)
                 .take_while(|event| std::future::ready(event.is_some()))
@@ -41,10 +41,11 @@ pub(crate) async fn events(engine: &Arc<Engine>, call: Call) -> Answer {
     let clusters = if is_wanted { swarm::events::follow(engine, since, until).await } else { stream::empty().boxed() };
     let chosen = stream::select(own, clusters.map(Some))
         .filter(move |event| std::future::ready(event.as_ref().is_none_or(|event| is_chosen(&filters, event))));
-    // The connection is cut: nobody may take what he has for all that happened.
+    // If events were dropped, abort the connection so that the client does not assume it has seen
+    // them all.
     reply::stream(
         reply::JSON,
-        chosen.map(|event| event.map(|event| reply::line(&event)).ok_or_else(|| io::Error::other("its reader is too slow"))),
+        chosen.map(|event| event.map(|event| reply::line(&event)).ok_or_else(|| io::Error::other("the client is reading events too slowly"))),
     )
 }
 

@@ -1,4 +1,5 @@
-//! `docker exec`: a process in a container is asked for in one call, run in a second and looked at in a third. What is between them is in memory.
+//! `docker exec`. Clients create, start and inspect an exec instance in separate requests, and its
+//! state is kept in memory in between.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -26,12 +27,12 @@ pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     GET "/exec/{id}/json" Full => inspect,
 };
 
-/// How long one is known that does not run.
+/// How long an exec instance that is not running is retained.
 const KEPT: Duration = Duration::from_secs(300);
-/// The code of one whose caller went away.
+/// The exit code that is reported when the client disconnects.
 const KILLED: i32 = 137;
 
-/// All that are known, by id.
+/// The exec instances, by ID.
 #[derive(Default)]
 pub(crate) struct Execs(Mutex<BTreeMap<String, Arc<Known>>>);
 
@@ -40,9 +41,9 @@ struct Known {
     container: Arc<Container>,
     asked: Asked,
     keys: DetachKeys,
-    /// It may come before the process does.
+    /// The terminal size, which may be set before the process starts.
     size: watch::Sender<TerminalSize>,
-    /// How far it is, and since when.
+    /// The current state and the time when it was entered.
     stage: Mutex<(Stage, Instant)>,
 }
 
@@ -50,7 +51,7 @@ struct Known {
 enum Stage {
     Made,
     Running,
-    /// Nobody hears the code of one that runs alone.
+    /// The exit code is unknown for a detached process.
     Ended(Option<i32>),
 }
 
@@ -72,7 +73,7 @@ struct Asked {
 }
 
 impl Execs {
-    /// The ids of those that run in a container; `null` for none.
+    /// Returns the IDs of the running exec instances in a container, or `null` if there are none.
     pub(crate) fn running_in(&self, container: &str) -> Value {
         let ids: Vec<String> = lock(&self.0)
             .values()
@@ -98,7 +99,7 @@ impl Known {
         lock(&self.stage).0
     }
 
-    /// Goes from one stage to the next; false when it is not in that one.
+    /// Changes the state from `from` to `to`. Returns false if the current state is not `from`.
     fn advance(&self, from: Stage, to: Stage) -> bool {
         let mut stage = lock(&self.stage);
         (stage.0 == from).then(|| *stage = (to, Instant::now())).is_some()
@@ -123,7 +124,7 @@ impl Known {
     }
 }
 
-/// One that runs. Dropped, it has ended: the process of a caller who is gone is killed.
+/// Marks an exec instance as exited when dropped. The process is killed if its client disconnects.
 struct Running(Arc<Plain>, Arc<Known>, Option<i32>);
 
 impl Drop for Running {
@@ -141,7 +142,7 @@ async fn create(engine: &Arc<Engine>, mut call: Call) -> Answer {
         return Err(Fault::bad("No exec command specified"));
     }
     if asked.privileged && !container.wish.spec.container.isolation.privileged {
-        return Err(Fault::refused("a process has no more rights than its container: run that with --privileged"));
+        return Err(Fault::refused("a privileged exec requires a privileged container; run the container with --privileged"));
     }
     let [rows, columns] = asked.console_size.unwrap_or_default();
     let (id, size) = (container_id(TaskId::from_bits(rand::random())), watch::Sender::new(TerminalSize { rows, columns }));
@@ -173,7 +174,7 @@ async fn start(engine: &Arc<Engine>, mut call: Call) -> Answer {
         return reply::empty(StatusCode::OK);
     }
     let Asked { attach_stdin, attach_stdout, attach_stderr, .. } = known.asked;
-    // Whether there are frames the client says here.
+    // The `Tty` field of the start request determines whether the output is multiplexed.
     hijack::take(
         &mut call,
         Wanted { has_terminal: how.tty, input: attach_stdin, output: attach_stdout, errors: attach_stderr },
@@ -186,7 +187,8 @@ async fn start(engine: &Arc<Engine>, mut call: Call) -> Answer {
                 }
                 None => {}
             }
-            // The code is there before the stream ends: clients ask for it at once.
+            // Record the exit code before closing the stream, because clients request it
+            // immediately.
             drop(running);
             line.close().await;
         },

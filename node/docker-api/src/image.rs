@@ -1,7 +1,8 @@
-//! Images and builds. An image is one of this host or of the cluster, and a name means what it means to the cluster (`catalog`).
+//! The image and build endpoints. They cover the images of this host and of the cluster, and the
+//! cluster's tags take precedence (see `catalog`).
 //!
-//! What gives the cluster a name or takes one is asked of the daemon, as `cluster image` does. What concerns this host alone, and is more than
-//! that command asks, is asked of the host's store itself.
+//! Operations that add or remove cluster tags go through the daemon, like `cluster image`.
+//! Host-only operations that the daemon does not offer use the host's image store directly.
 
 mod archive;
 mod build;
@@ -51,10 +52,10 @@ pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     POST "/session" Full => buildkit::session,
 };
 
-/// What the calls of this noun share.
+/// The state that the image endpoints share.
 #[derive(Default)]
 pub(crate) struct Images {
-    /// None where the daemon runs no real containers.
+    /// `None` with the fake runtime.
     pub(crate) builder: Option<Builder>,
     configurations: catalog::Configurations,
     sessions: buildkit::Sessions,
@@ -62,7 +63,7 @@ pub(crate) struct Images {
 
 impl Images {
     fn builder(&self) -> Result<&Builder, Fault> {
-        self.builder.as_ref().ok_or_else(|| Fault::refused("this daemon has no images: start it without `--runtime fake`"))
+        self.builder.as_ref().ok_or_else(|| Fault::refused("this daemon has no image store; start it without `--runtime fake`"))
     }
 
     fn store(&self) -> Result<&ImageStore, Fault> {
@@ -70,7 +71,7 @@ impl Images {
     }
 }
 
-/// All items of the list of images.
+/// Returns all items of the image list.
 pub(crate) async fn list(engine: &Engine) -> Result<Vec<Value>, Fault> {
     if engine.images.builder.is_none() {
         return Ok(Vec::new());
@@ -78,7 +79,8 @@ pub(crate) async fn list(engine: &Engine) -> Result<Vec<Value>, Fault> {
     Ok(Catalog::described(engine).await?.entries.iter().map(show::item).collect())
 }
 
-/// Sets `Containers` in items of the image list to the number of this host's containers that use the image.
+/// Sets `Containers` in items of the image list to the number of this host's containers that use
+/// the image.
 pub(crate) async fn count_containers(engine: &Engine, images: &mut [Value]) {
     let Ok(plain) = engine.plain() else { return };
     let containers = plain.list().await;
@@ -110,10 +112,10 @@ async fn give_name(engine: &Engine, reference: String, id: &str, name: &ImageRef
 }
 
 async fn search(_: &Arc<Engine>, _: Call) -> Answer {
-    Err(Fault::refused("registries are not searched from here: look on the registry's own site, or see the cluster's with `docker images`"))
+    Err(Fault::refused("searching registries is not supported; use the registry's website, or list the cluster's images with `docker images`"))
 }
 
-/// Tells those who follow events.
+/// Publishes an image event.
 fn tell(engine: &Engine, action: &str, id: &str, name: &str) {
     engine.tell("image", action, id, [("name".to_owned(), name.to_owned())].into());
 }
@@ -122,7 +124,8 @@ fn parsed(text: &str) -> Result<ImageRef, Fault> {
     text.parse().map_err(|error| Fault::bad(format!("invalid reference format: {error}")))
 }
 
-/// A name that comes in two parameters. The second may be a digest, or empty.
+/// Parses a reference from separate repository and tag parameters. The tag may be a digest or
+/// empty.
 fn named(repository: &str, tag: &str) -> Result<ImageRef, Fault> {
     let name = parsed(repository)?;
     match tag {
@@ -131,37 +134,38 @@ fn named(repository: &str, tag: &str) -> Result<ImageRef, Fault> {
     }
 }
 
-/// Whether a name says neither tag nor digest, which to some calls means all tags.
+/// Returns whether a reference has neither a tag nor a digest, which some endpoints interpret as
+/// all tags.
 fn is_bare(name: &str) -> bool {
     !name.rsplit('/').next().unwrap_or_default().contains(':')
 }
 
-/// A name without tag and digest, as people write it.
+/// Returns the familiar form of a name, without tag or digest.
 fn repository(name: &ImageRef) -> String {
     ImageRef { tag: None, digest: None, ..name.clone() }.familiar()
 }
 
-/// The first digits of an id.
+/// Returns the first 12 digits of an ID.
 fn short(id: &str) -> String {
     id.trim_start_matches("sha256:").chars().take(12).collect()
 }
 
-/// This host's processor, as images name it.
+/// The OCI name of this host's CPU architecture.
 const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
 
 fn check_platform(platform: &str) -> Result<(), Fault> {
     if ["", "linux"].contains(&platform) || cluster_dockerfile::is_platform(platform, ARCHITECTURE) {
         return Ok(());
     }
-    Err(Fault::bad(format!("invalid platform {platform} for this host, which is linux/{ARCHITECTURE}: ask a host of that kind")))
+    Err(Fault::bad(format!("invalid platform {platform}: this host is linux/{ARCHITECTURE}; use a host with the requested platform")))
 }
 
-/// The last line of a stream that has failed.
+/// Returns the JSON message that ends a failed progress stream.
 fn failure(fault: &Fault) -> Value {
     json!({ "errorDetail": { "message": fault.message }, "error": fault.message })
 }
 
-/// The status of what the store refuses.
+/// Converts an image store error to an API error.
 fn refusal(error: ImageError) -> Fault {
     let status = match error {
         ImageError::Missing(_) | ImageError::NotFound { .. } | ImageError::Platform { .. } => StatusCode::NOT_FOUND,

@@ -1,7 +1,9 @@
-//! Docker's Engine API: what the `docker` command, Compose and their kin say to a daemon, answered by a cluster.
+//! The Docker Engine API, served by the daemon for the `docker` CLI, Compose and other Docker
+//! clients.
 //!
-//! It translates, and decides nothing. What is the cluster's it asks of this host's daemon, as any client does; plain containers are
-//! `cluster-standalone`'s. The daemon serves it. `endpoints` has one line for each call; a folder has the calls of one noun.
+//! This crate only translates. It sends cluster operations to this host's daemon like any other
+//! client, and leaves standalone containers to `cluster-standalone`. `endpoints` lists the routes,
+//! and each directory implements the endpoints of one resource type.
 
 mod container;
 mod disk_usage;

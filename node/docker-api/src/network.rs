@@ -1,4 +1,5 @@
-//! Networks: this host's own, `host` and `none`, and the cluster's, in one list. A worker knows those in which it has plain containers.
+//! The network endpoints. They list this host's bridge networks, `host`, `none` and the cluster's
+//! networks together. A worker only lists the cluster networks that its containers use.
 
 pub(crate) mod endpoint;
 mod own;
@@ -34,7 +35,8 @@ async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
     let mut all = own::all(engine);
     match overlays(engine).await {
         Ok(overlays) => all.extend(overlays),
-        // This host's containers need no manager. Who asks for the cluster's alone must not take none for the answer.
+        // Local networks can be listed without a manager. But a request for cluster networks only
+        // must fail rather than return an empty list.
         Err(fault) if !filters.allows("scope", |scope| scope == "local") || !filters.allows("driver", |driver| driver == BRIDGE) => {
             return Err(fault);
         }
@@ -45,7 +47,7 @@ async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
     reply::json(&Value::Array(all))
 }
 
-/// The cluster's, each with the containers of this host.
+/// Returns the cluster's networks, each with its containers on this host.
 async fn overlays(engine: &Engine) -> Result<Vec<Value>, Fault> {
     let mut all = swarm::networks::list(engine).await?;
     for here in own::of_cluster(engine).await {
@@ -68,12 +70,14 @@ fn is_chosen(filters: &Filters, network: &Value) -> bool {
         && filters.allows("type", |kind| (kind == "builtin") == BUILT_IN.contains(&text("Name")))
 }
 
-/// Who uses one of the cluster's is not known here.
+/// Returns whether a local network is unused. Cluster networks never are, because their users on
+/// other hosts are unknown here.
 fn is_unused(network: &Value) -> bool {
     network["Scope"] == "local" && !BUILT_IN.iter().any(|name| network["Name"] == *name) && !go::is_set(&network["Containers"])
 }
 
-/// The one with an id, a name, or an id that begins so. The managers are asked only when this host has none.
+/// Finds a network by name, ID or ID prefix. The managers are only queried if no local network
+/// matches.
 async fn find(engine: &Engine, reference: &str, scope: &str) -> Result<Value, Fault> {
     let among = |all: Vec<Value>| {
         let begun =
@@ -91,7 +95,8 @@ async fn find(engine: &Engine, reference: &str, scope: &str) -> Result<Value, Fa
     found.ok_or_else(|| Fault::missing(format!("network {reference} not found")))
 }
 
-/// `host` or `none` by its id. Services take these too.
+/// Returns `host` or `none` if `id` is the ID of that built-in network. Services accept these IDs
+/// too.
 pub(crate) fn mode_of(id: &str) -> Option<&'static str> {
     ["host", "none"].into_iter().find(|name| own::built_in(name).id() == id)
 }
@@ -111,7 +116,7 @@ async fn create(engine: &Arc<Engine>, mut call: Call) -> Answer {
         "" | BRIDGE => own::create(engine.plain()?, &body).await?,
         other => {
             return Err(Fault::missing(format!(
-                "plugin {other:?} not found: a network is `bridge` for this host, or `overlay` for the cluster"
+                "plugin {other:?} not found: use the `bridge` driver for this host, or `overlay` for the cluster"
             )));
         }
     };
@@ -135,7 +140,7 @@ async fn prune(engine: &Arc<Engine>, call: Call) -> Answer {
     let (plain, filters) = (engine.plain()?, call.filters(&["label", "label!", "until"])?);
     let (until, mut deleted) = (filters.until(now_ns())?, Vec::new());
     for network in plain.networks().into_iter().filter(|network| network.created_ns < until && filters.allows_labels(&network.labels)) {
-        // One that is in use stays.
+        // Removal fails for a network that is in use, which is then skipped.
         deleted.extend(plain.remove_network(&network).await.map(|()| network.name));
     }
     reply::json(&json!({ "NetworksDeleted": deleted }))
@@ -144,9 +149,9 @@ async fn prune(engine: &Arc<Engine>, call: Call) -> Answer {
 async fn connect(engine: &Arc<Engine>, mut call: Call) -> Answer {
     let (plain, body) = (engine.plain()?, Value::Object(call.json().await?));
     let container = plain.find(body["Container"].as_str().unwrap_or_default()).await?;
-    // The answer has no place for a warning.
+    // Reject ignored options, because the response has no field for warnings.
     if let Some(key) = endpoint::unheeded(&body["EndpointConfig"]).next() {
-        return Err(Fault::refused(format!("{key} would have no effect here: leave it out")));
+        return Err(Fault::refused(format!("{key} is not supported; omit it")));
     }
     plain.connect(&container, endpoint::read(engine, &call.object, &body["EndpointConfig"]).await?).await?;
     reply::empty(StatusCode::OK)

@@ -1,6 +1,8 @@
-//! The swarm part of the API: the cluster, its nodes, services, tasks, secrets and configs, and what other nouns show of the cluster.
+//! The swarm endpoints: the cluster, nodes, services, tasks, secrets and configs, and the cluster
+//! data that other endpoints include.
 //!
-//! What is read comes from `memory`; what is changed is asked of the managers. Nothing is kept here that they do not have.
+//! Reads are served through `cache`, and changes are sent to the managers. This module has no state
+//! that the managers do not have.
 
 mod cluster;
 pub(crate) mod events;
@@ -60,7 +62,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     DELETE "/configs/{id}" Full => values::remove::<Config>,
 };
 
-/// What all calls about the cluster share.
+/// The state that the swarm endpoints share.
 #[derive(Default)]
 pub(crate) struct Shared {
     memory: memory::Memory,

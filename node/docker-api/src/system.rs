@@ -1,4 +1,4 @@
-//! What a client asks of the daemon as a whole: whether it is there, and what it is.
+//! The system endpoints: ping, version, info and plugins.
 
 use std::sync::Arc;
 
@@ -25,16 +25,16 @@ pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     GET "/plugins/privileges" Full => refuse_plugin,
 };
 
-/// As Go names it.
+/// The Go name of this host's CPU architecture.
 pub(crate) const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
-/// The Engine whose API this is. Some clients go by this number, and not by that of the API.
+/// The Docker Engine version to report. Some clients check it instead of the API version.
 const ENGINE: &str = "28.2.2";
 
-/// What this host has.
+/// This host's CPU count and memory.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Machine {
     pub(crate) cpus: u64,
-    /// Bytes.
+    /// The total memory in bytes.
     pub(crate) memory: u64,
 }
 
@@ -45,7 +45,7 @@ impl Machine {
     }
 }
 
-/// The rest of the first line of a file that begins so.
+/// Returns the rest of the first line in `file` that starts with `key`.
 fn setting(file: &str, key: &str) -> String {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     text.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default().trim_matches('"').to_owned()
@@ -120,5 +120,5 @@ async fn plugin(_: &Arc<Engine>, call: Call) -> Answer {
 }
 
 async fn refuse_plugin(_: &Arc<Engine>, _: Call) -> Answer {
-    Err(Fault::refused("there are no plugins: volumes mount NFS and CIFS by themselves, and logs go to syslog, journald, gelf or fluentd"))
+    Err(Fault::refused("plugins are not supported: NFS and CIFS volumes and the syslog, journald, gelf and fluentd log drivers are built in"))
 }

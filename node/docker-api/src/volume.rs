@@ -1,4 +1,5 @@
-//! The volumes of this host. Those that services have made are among them, and are theirs to remove.
+//! The volume endpoints for this host. Volumes that services created are listed too, but cannot be
+//! removed here.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -50,7 +51,7 @@ async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
 async fn create(engine: &Arc<Engine>, mut call: Call) -> Answer {
     let (plain, Asked { name, driver, driver_opts, labels }) = (engine.plain()?, go::read(&call.json().await?)?);
     if !["", "local"].contains(&driver.as_str()) {
-        return Err(Fault::missing(format!("plugin {driver:?} not found: there is only `local`, which mounts NFS and CIFS with `--opt`")));
+        return Err(Fault::missing(format!("plugin {driver:?} not found: only the `local` driver is supported, which can mount NFS and CIFS with `--opt`")));
     }
     let volume = Volume { name, labels, options: driver_opts, ..Volume::default() };
     let volume = plain.create_volume(if volume.name.is_empty() { volume.anonymous() } else { volume }).await?;
@@ -71,7 +72,7 @@ async fn prune(engine: &Arc<Engine>, call: Call) -> Answer {
     for volume in plain.volumes().into_iter().filter(|volume| !volume.is_clusters && users(&containers, volume) == 0) {
         if (is_all || volume.labels.contains_key(ANONYMOUS)) && filters.allows_labels(&volume.labels) {
             let size = size(plain, &volume).await;
-            // A container may have taken it meanwhile.
+            // Removal fails if a container started using the volume in the meantime.
             if plain.remove_volume(&volume.name).await.is_ok() {
                 deleted.push(volume.name);
                 bytes += size;
@@ -81,7 +82,7 @@ async fn prune(engine: &Arc<Engine>, call: Call) -> Answer {
     reply::json(&json!({ "VolumesDeleted": deleted, "SpaceReclaimed": bytes }))
 }
 
-/// All of them with what they take of the disk.
+/// Returns all volumes with their disk usage.
 pub(crate) async fn with_sizes(plain: &Plain, call: &Call) -> Vec<Value> {
     let (containers, mut all) = (plain.list().await, Vec::new());
     for volume in plain.volumes() {
@@ -99,7 +100,8 @@ async fn size(plain: &Plain, volume: &Volume) -> u64 {
     plain.runtime().volume_sizes(std::slice::from_ref(&volume.name)).await.values().map(|size| size.bytes).sum()
 }
 
-/// The options of a share may have its password.
+/// Formats a volume. Its options require full access, because they may contain the password of a
+/// network share.
 fn shown(plain: &Plain, volume: &Volume, call: &Call) -> Value {
     let given = |map: &BTreeMap<String, String>| if map.is_empty() { Value::Null } else { json!(map) };
     let options = if call.access == crate::Access::Full { given(&volume.options) } else { Value::Null };

@@ -1,6 +1,8 @@
-//! HTTP as docker's clients speak it: versions in paths, their booleans and filters, errors, streams and connections that are taken over.
+//! The HTTP layer of the Docker API: versioned paths, boolean and filter parameters, errors,
+//! streams and hijacked connections.
 //!
-//! It knows no noun of the API. The endpoints get a [`Call`] and give an [`Answer`].
+//! It is independent of the resource types. An endpoint receives a [`Call`] and returns an
+//! [`ApiResult`].
 
 mod call;
 mod detach;

@@ -1,4 +1,4 @@
-//! The files of a container: `docker cp`, `export` and `diff`. A tar passes through piece by piece.
+//! The endpoints behind `docker cp`, `docker export` and `docker diff`. Tar archives are streamed.
 
 use std::io;
 use std::os::fd::AsRawFd as _;
@@ -22,7 +22,7 @@ use crate::wire::{Answer, Call, Fault, go, reply};
 
 const TAR: &str = "application/x-tar";
 const CHUNK: usize = 256 << 10;
-/// The kernel's bits of a mode, and Go's for the same: the kinds, then setuid, setgid and sticky.
+/// Pairs of Linux and Go mode bits: file types here, and setuid, setgid and sticky below.
 const KINDS: [(u32, u32); 6] = [
     (0o040_000, 1 << 31),
     (0o120_000, 1 << 27),
@@ -41,7 +41,7 @@ pub(super) async fn stat(engine: &Arc<Engine>, call: Call) -> Answer {
 pub(super) async fn get(engine: &Arc<Engine>, call: Call) -> Answer {
     let (plain, container) = named(engine, &call).await?;
     let stat = look(plain, &container, &call).await?;
-    // The `docker` command puts the name that is wanted in the place of the dot.
+    // The Docker CLI replaces the dot with the destination name.
     let name = Some(name(call.text("path"))).filter(|name| *name != ".").unwrap_or("./");
     let copy = Copy::Out { path: path(&call)?, name: name.into(), follow: false };
     let Execution { output, errors, ended, .. } = plain.copy(&container, copy).await?;
@@ -58,7 +58,8 @@ pub(super) async fn put(engine: &Arc<Engine>, mut call: Call) -> Answer {
     }
     let Execution { mut input, errors, ended, .. } = plain.copy(&container, Copy::Whole { path: path(&call)? }).await?;
     let mut tar = StreamReader::new(call.body());
-    // Who unpacks says what was wrong with it, also when it came only in part.
+    // Ignore copy errors, because the extracting process reports them, including a truncated
+    // archive.
     drop(tokio::io::copy_buf(&mut tar, &mut input).await);
     drop((input, tokio::io::copy_buf(&mut tar, &mut tokio::io::sink()).await));
     outcome(errors, ended).await?;
@@ -93,7 +94,7 @@ fn path(call: &Call) -> Result<PathBuf, Fault> {
         .ok_or_else(|| Fault::bad("bad parameter: path cannot be empty"))
 }
 
-/// What the tar calls it. `FOLDER/.` is what is in the folder.
+/// Returns the name of the path in the archive. `DIR/.` means the contents of the directory.
 fn name(path: &str) -> &str {
     path.trim_end_matches('/').rsplit('/').next().filter(|name| !["", ".."].contains(name)).unwrap_or(".")
 }
@@ -111,7 +112,7 @@ async fn look(plain: &Plain, container: &Container, call: &Call) -> Result<Stat,
     }
 }
 
-/// How a copy has ended, in its own words.
+/// Waits for a copy process. If it fails, returns its stderr as the error.
 async fn outcome(
     mut errors: impl tokio::io::AsyncRead + Unpin,
     ended: impl Future<Output = Result<i32, cluster_runtime::RuntimeError>>,

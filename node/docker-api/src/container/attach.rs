@@ -1,4 +1,5 @@
-//! Connects a client with the process of a container. The container goes on when he goes.
+//! Attaches a client to a container's main process. The container keeps running when the client
+//! disconnects.
 
 use std::sync::Arc;
 
@@ -38,7 +39,7 @@ pub(super) async fn attach(engine: &Arc<Engine>, mut call: Call) -> Answer {
 }
 
 pub(super) async fn websocket(_: &Arc<Engine>, _: Call) -> Answer {
-    Err(Fault::refused("there is no attaching over a WebSocket: use POST /containers/{id}/attach"))
+    Err(Fault::refused("attaching over WebSocket is not supported; use POST /containers/{id}/attach"))
 }
 
 pub(super) async fn resize(engine: &Arc<Engine>, call: Call) -> Answer {

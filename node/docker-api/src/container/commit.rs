@@ -1,4 +1,4 @@
-//! Makes an image of a container, which the cluster keeps as one that was built.
+//! Creates an image from a container. The cluster stores it like a built image.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,15 +42,16 @@ pub(super) async fn commit(engine: &Arc<Engine>, mut call: Call) -> Answer {
     reply::created(&json!({ "Id": made.id }))
 }
 
-/// A configuration in the words of a Dockerfile. What no image has is passed over: dockerode sends a copy of the query here.
+/// Converts a container configuration to Dockerfile instructions. Fields that do not apply to
+/// images are ignored, because dockerode sends a copy of the query here.
 fn instructions(config: &Value) -> Result<Vec<String>, Fault> {
     if let Some(key) = ["Healthcheck", "OnBuild"].into_iter().find(|key| go::is_set(go::field(config, key))) {
-        return Err(Fault::refused(format!("{key} in the body is not read: say it as `changes`, in the words of a Dockerfile")));
+        return Err(Fault::refused(format!("{key} is not supported in the request body; pass it as a Dockerfile instruction in `changes`")));
     }
     let Config { cmd, entrypoint, shell, env, labels, exposed_ports, volumes, working_dir, user, stop_signal } = go::read(config)?;
     let quoted = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"").replace('$', "\\$"));
     let pair = |(key, value): (&str, &str)| format!("{}={}", quoted(key), quoted(value));
-    // An entry point takes the command away, so it comes first.
+    // ENTRYPOINT resets CMD, so it comes first.
     let lists = [("ENTRYPOINT", entrypoint), ("CMD", cmd), ("SHELL", shell), ("VOLUME", volumes.into_keys().collect())];
     let words = [("WORKDIR", working_dir), ("USER", user), ("STOPSIGNAL", stop_signal)];
     let lists = lists.into_iter().filter(|(_, list)| !list.is_empty()).map(|(word, list)| format!("{word} {}", json!(list)));

@@ -1,4 +1,5 @@
-//! Makes a container, and changes its limits: finds what a request names, and lets `wish` read the rest.
+//! Creates containers and updates their resource limits. This module resolves the images, networks
+//! and containers that a request refers to, and `create_request` parses the rest.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,14 +21,14 @@ pub(super) async fn create(engine: &Arc<Engine>, mut call: Call) -> Answer {
     let (plain, body) = (engine.plain()?, Value::Object(call.json().await?));
     let image = image(engine, go::field(&body, "Image").as_str().unwrap_or_default(), call.text("platform")).await?;
     let Asked { mut wish, host, mut warnings } = wish::read(&body, call.text("name"), &image)?;
-    // The `docker` command takes any 404 for a missing image.
+    // The Docker CLI interprets any 404 as a missing image.
     let not_of_image = |fault: Fault| if fault.status == StatusCode::NOT_FOUND { Fault::bad(fault.message) } else { fault };
     connect(engine, &body, &host, &mut wish).await.map_err(not_of_image)?;
     mount_others(plain, &host, &mut wish).await.map_err(not_of_image)?;
     wish::add_anonymous(&mut wish)?;
     find_sources(&host, &wish)?;
     let settings = places(&body).as_object().into_iter().flat_map(Map::values).chain([&body]);
-    warnings.extend(settings.flat_map(endpoint::unheeded).map(|key| format!("{key} has no effect here.")));
+    warnings.extend(settings.flat_map(endpoint::unheeded).map(|key| format!("{key} is not supported and was ignored.")));
     if wish.spec.network != NetworkMode::Default && !std::mem::take(&mut wish.ports).is_empty() {
         warnings.push(format!("Published ports are discarded when using {} network mode", host.network_mode));
     }
@@ -48,13 +49,14 @@ pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> Answer {
     reply::json(&json!({ "Warnings": warnings }))
 }
 
-/// What a name means in the cluster now, brought here. While no manager answers, what it means on this host.
+/// Resolves an image reference in the cluster and fetches the image to this host. Falls back to the
+/// local image if no manager is reachable.
 async fn image(engine: &Engine, reference: &str, platform: &str) -> Result<Image, Fault> {
     if reference.is_empty() {
         return Err(Fault::bad("config cannot be empty in order to create a container"));
     }
     if !platform.is_empty() && platform.split('/').take(2).ne(["linux", crate::system::ARCHITECTURE]) && platform != "linux" {
-        return Err(Fault::bad(format!("this host runs linux/{}, and no image for {platform}", crate::system::ARCHITECTURE)));
+        return Err(Fault::bad(format!("platform {platform} is not supported: this host is linux/{}", crate::system::ARCHITECTURE)));
     }
     let current = outcome(engine.local()?.inspect_image(pb::InspectImageRequest { reference: reference.to_owned() })).await;
     let digest = current.ok().and_then(|current| current.image).map(|image| image.digest);
@@ -62,7 +64,7 @@ async fn image(engine: &Engine, reference: &str, platform: &str) -> Result<Image
     engine.plain()?.image(digest.as_deref().unwrap_or(reference)).ok_or_else(|| Fault::missing(format!("No such image: {name}")))
 }
 
-/// What a request says of each of its networks.
+/// Returns the request's endpoint settings for each network.
 fn places(body: &Value) -> &Value {
     go::field(go::field(body, "NetworkingConfig"), "EndpointsConfig")
 }
@@ -75,7 +77,8 @@ async fn connect(engine: &Engine, body: &Value, host: &Host, wish: &mut Wish) ->
         (_, Some(other)) => {
             let other = engine.plain()?.find(other).await?;
             wish.spec.container.hostname.clone_from(&other.wish.spec.container.hostname);
-            // Those that have no namespace of ours have nothing to share.
+            // A container without its own network namespace has none to share, so copy its network
+            // mode.
             if other.wish.spec.network == NetworkMode::Default {
                 NetworkMode::Service(other.id.clone())
             } else {
@@ -90,7 +93,8 @@ async fn connect(engine: &Engine, body: &Value, host: &Host, wish: &mut Wish) ->
     Ok(())
 }
 
-/// That of its mode comes first. Without a mode it is in the bridge, unless it names others.
+/// Returns the container's endpoints, starting with the network in its network mode. Without a
+/// mode, the container joins the default bridge unless other networks are given.
 async fn endpoints(engine: &Engine, given: &Value, host: &Host) -> Result<Vec<Endpoint>, Fault> {
     let mut all = Vec::new();
     for (reference, settings) in given.as_object().into_iter().flatten() {
@@ -106,7 +110,7 @@ async fn endpoints(engine: &Engine, given: &Value, host: &Host) -> Result<Vec<En
     Ok(all)
 }
 
-/// `--volumes-from NAME[:ro]`.
+/// Applies `--volumes-from NAME[:ro]`.
 async fn mount_others(plain: &Plain, host: &Host, wish: &mut Wish) -> Result<(), Fault> {
     for text in &host.volumes_from {
         let (name, mode) = text.split_once(':').unwrap_or((text, ""));
@@ -120,7 +124,8 @@ async fn mount_others(plain: &Plain, host: &Host, wish: &mut Wish) -> Result<(),
     Ok(())
 }
 
-/// `-v` makes a folder that the host lacks; `--mount` does so only when it is told to.
+/// Checks that bind mount sources exist. `-v` creates a missing directory; `--mount` only does so
+/// with `CreateMountpoint`.
 fn find_sources(host: &Host, wish: &Wish) -> Result<(), Fault> {
     let given = wish.given["HostConfig"]["Mounts"].as_array().into_iter().flatten();
     let told = given.filter(|mount| mount["BindOptions"]["CreateMountpoint"] == true).filter_map(|mount| mount["Source"].as_str());

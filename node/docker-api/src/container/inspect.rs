@@ -1,4 +1,5 @@
-//! A container as `docker inspect` shows it. What `create` was given comes back, so that it can be given again.
+//! Formats a container for `docker inspect`. The original create request is included, so that
+//! clients can use the output to recreate the container.
 
 use std::sync::Arc;
 
@@ -50,7 +51,8 @@ fn health(health: &Health) -> Value {
     json!({ "Status": health.word(), "FailingStreak": health.failures, "Log": log })
 }
 
-/// That of a task was given by nobody.
+/// Returns the `Config` section. A task's container has no create request, so the defaults come
+/// from its spec.
 fn config(container: &Container) -> Value {
     let (spec, given) = (&container.wish.spec.container, &container.wish.given["Config"]);
     let words = |words: &[String]| if words.is_empty() { Value::Null } else { json!(words) };
@@ -121,7 +123,8 @@ pub(super) fn mounts(plain: &Plain, container: &Container) -> Vec<Value> {
     shown.collect()
 }
 
-/// Each port that it exposes or has open, with where it is open. One that does not run has none.
+/// Returns each exposed or published port with its host bindings. A container that is not running
+/// has none.
 pub(super) fn ports(container: &Container) -> Vec<(String, Vec<&PublishedPort>)> {
     let key = |port: &PublishedPort| format!("{}/{}", port.target, port.protocol.word());
     let exposed = container.wish.given["Config"]["ExposedPorts"].as_object().into_iter().flat_map(Map::keys).cloned();
@@ -139,7 +142,7 @@ fn network_settings(plain: &Plain, container: &Container) -> Value {
     let open = |open: Vec<&PublishedPort>| if open.is_empty() { Value::Null } else { open.iter().map(binding).collect() };
     let ports: Map<String, Value> = ports(container).into_iter().map(|(inside, at)| (inside, open(at))).collect();
     let networks = endpoint::all(plain, container);
-    // Old clients find the address in the bridge at the top.
+    // Old clients read the default bridge's address from the top level.
     let bridge = |key: &str, none: Value| networks.get(BRIDGE).map_or(none, |bridge| bridge[key].clone());
     json!({
         "Bridge": "", "SandboxID": "", "SandboxKey": "", "Ports": ports, "IPAddress": bridge("IPAddress", json!("")), "Gateway": bridge("Gateway", json!("")),

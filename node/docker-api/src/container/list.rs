@@ -1,4 +1,4 @@
-//! The containers as `docker ps` shows them, and `prune`, which takes those away that have ended.
+//! Lists containers for `docker ps`, and prunes stopped containers.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,9 +17,9 @@ const FILTERS: [&str; 14] = [
     "ancestor", "before", "expose", "exited", "health", "id", "is-task", "label", "name", "network", "publish", "since", "status", "volume",
 ];
 const STATES: [&str; 7] = ["created", "restarting", "running", "removing", "paused", "exited", "dead"];
-/// How long the files of one container are counted.
+/// The time limit for computing the size of one container's files.
 const COUNTING: Duration = Duration::from_secs(5);
-/// Bytes of a compiled pattern.
+/// The maximum size of a compiled name pattern.
 const PATTERN: usize = 256 << 10;
 
 pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
@@ -38,7 +38,7 @@ pub(super) async fn prune(engine: &Arc<Engine>, call: Call) -> Answer {
     for container in plain.list().await.iter().filter(|container| !container.is_task && !container.state.phase.is_up()) {
         if container.created_ns < until && filters.allows_labels(container.labels()) {
             let size = written(plain, container).await;
-            // It may have been started meanwhile.
+            // Removal fails if the container was started in the meantime.
             if plain.remove(container, false, false).await.is_ok() {
                 deleted.push(container.id.clone());
                 bytes += size;
@@ -48,7 +48,7 @@ pub(super) async fn prune(engine: &Arc<Engine>, call: Call) -> Answer {
     reply::json(&json!({ "ContainersDeleted": deleted, "SpaceReclaimed": bytes }))
 }
 
-/// Filters, with what they name looked up.
+/// The list filters, with container references resolved.
 struct Choice {
     filters: Filters,
     names: Vec<Regex>,
@@ -109,7 +109,7 @@ fn is_of(plain: &Plain, container: &Container, image: &str) -> bool {
     is_named || plain.image(image).is_some_and(|image| image.id == container.wish.image_id)
 }
 
-/// The items of a list.
+/// Formats containers as list items.
 pub(crate) async fn items(plain: &Plain, containers: &[Arc<Container>], with_sizes: bool) -> Value {
     let mut items = Vec::new();
     for container in containers {
@@ -152,7 +152,7 @@ async fn written(plain: &Plain, container: &Container) -> u64 {
     tokio::task::spawn_blocking(move || cluster_runtime::disk::size(&folder, Instant::now() + COUNTING).bytes).await.unwrap_or_default()
 }
 
-/// Portainer reads these words.
+/// Formats the status exactly as Docker does, because Portainer parses it.
 fn status(state: &State, now_ns: u64) -> String {
     let since = |ns: u64| age(now_ns.saturating_sub(ns) / 1_000_000_000);
     let (up, ended) = (since(state.started_ns), since(state.ended_ns));

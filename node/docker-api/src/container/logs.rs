@@ -1,4 +1,5 @@
-//! The log of a container. A reader has his place in its files and nothing else, however slow he is.
+//! Streams a container's logs. Each reader only keeps a position in the log files, so a slow reader
+//! causes no buffering.
 
 use std::io;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use crate::engine::Engine;
 use crate::wire::hijack::Wanted;
 use crate::wire::{Answer, Call, Fault, frame, go, reply};
 
-/// Lines that are sent at once.
+/// The maximum number of lines in one write.
 const BATCH: usize = 16;
 
 pub(super) async fn logs(engine: &Arc<Engine>, call: Call) -> Answer {
@@ -44,7 +45,7 @@ pub(super) async fn logs(engine: &Arc<Engine>, call: Call) -> Answer {
     )
 }
 
-/// A line as it was written, and what is wanted before it.
+/// Formats a log line, with the timestamp and details prefixes if requested.
 pub(super) fn text(line: &LogLine, has_time: bool, has_details: bool) -> Vec<u8> {
     let time = if has_time { go::time(line.at_ns) + " " } else { String::new() };
     [time.as_bytes(), if has_details { b" " } else { b"" }, &line.text, if line.partial { b"" } else { b"\n" }].concat()

@@ -1,4 +1,4 @@
-//! What a container uses, read each second for as long as somebody looks.
+//! Streams a container's resource usage, sampled every second while the client is connected.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::wire::{Answer, Call, go, reply};
 
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// One reading, with its time; all zero of a container that does not run.
+/// A timestamp and the counters at that time. All are zero if the container is not running.
 type Reading = (u64, Counters);
 
 pub(super) async fn stats(engine: &Arc<Engine>, call: Call) -> Answer {
@@ -33,7 +33,7 @@ pub(super) async fn stats(engine: &Arc<Engine>, call: Call) -> Answer {
     });
     match call.text("stream").is_empty() || call.flag("stream") {
         true => reply::objects(samples),
-        // A share of the processors takes two readings.
+        // A CPU percentage requires two samples.
         false => reply::objects(samples.skip(usize::from(!call.flag("one-shot") && container.state.phase.has_process())).take(1)),
     }
 }
@@ -43,7 +43,8 @@ async fn read(plain: &Plain, container: &Container) -> Reading {
     usage.containers.first().map(|(_, counters)| (now_ns(), *counters)).unwrap_or_default()
 }
 
-/// The caches are out of its memory already, so none are named.
+/// Formats one sample. The memory usage already excludes the page cache, so no cache statistics are
+/// reported.
 fn sample(container: &Container, (at_ns, now): Reading, (before_ns, before): Reading, machine: Machine) -> Value {
     let cpu = |counters: Counters| json!({ "cpu_usage": { "total_usage": counters.cpu_ns }, "system_cpu_usage": counters.at_ns.saturating_mul(machine.cpus), "online_cpus": machine.cpus });
     let limit = Some(container.wish.spec.limits.memory).filter(|limit| *limit > 0).unwrap_or(machine.memory);

@@ -1,4 +1,4 @@
-//! The processes of a container, as the host's `ps` shows them.
+//! Lists a container's processes using the host's `ps`.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub(super) async fn top(engine: &Arc<Engine>, call: Call) -> Answer {
     reply::json(&table(&String::from_utf8_lossy(&ps.stdout), &own).ok_or_else(|| Fault::failed("Couldn't find PID field in ps output"))?)
 }
 
-/// The lines of these processes. The last column may have spaces.
+/// Extracts the rows for these process IDs from `ps` output. The last column may contain spaces.
 fn table(text: &str, own: &[i32]) -> Option<Value> {
     let mut lines = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let titles = lines.next()?;

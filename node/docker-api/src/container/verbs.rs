@@ -1,4 +1,4 @@
-//! The calls that change how a container is, and the wait for its end.
+//! The container lifecycle endpoints: start, stop, restart, kill, pause, rename, remove and wait.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,14 +56,15 @@ pub(super) async fn rename(engine: &Arc<Engine>, call: Call) -> Answer {
 
 pub(super) async fn remove(engine: &Arc<Engine>, call: Call) -> Answer {
     if call.flag("link") {
-        return Err(Fault::refused("a link goes with its container: make that anew without it"));
+        return Err(Fault::refused("removing a link is not supported; recreate the container without it"));
     }
     let (plain, container) = named(engine, &call).await?;
     plain.remove(&container, call.flag("force"), call.flag("v")).await?;
     reply::done()
 }
 
-/// The head goes out when the wait is armed: `docker run` starts the container only then.
+/// Sends the response headers once the wait is registered, because `docker run` only starts the
+/// container after receiving them.
 pub(super) async fn wait(engine: &Arc<Engine>, call: Call) -> Answer {
     let until = match call.text("condition") {
         "" | "not-running" => Until::NotRunning,
@@ -83,7 +84,7 @@ fn how(call: &Call) -> Result<Stop, Fault> {
     Ok(Stop { signal: signal(call.text("signal"))?, grace: call.number("t")?.map(grace) })
 }
 
-/// Less than none is for ever.
+/// Converts a stop timeout in seconds. A negative value means no limit.
 pub(super) fn grace(seconds: i64) -> Duration {
     Duration::from_secs(u32::try_from(seconds).unwrap_or(u32::MAX).into())
 }

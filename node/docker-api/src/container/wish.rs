@@ -1,5 +1,5 @@
-//! Reads a request to make a container. Pure. What it has of docker's that we cannot do is refused if the container would be another without it, and else
-//! named in a warning.
+//! Parses a container create request without doing any I/O. An unsupported Docker option is
+//! rejected if ignoring it would change the container's behavior, and otherwise produces a warning.
 
 mod config;
 mod host;
@@ -19,14 +19,15 @@ pub(super) use resources::Resources;
 use crate::wire::{Fault, go};
 use config::Config;
 
-/// What a request asks for, but for its networks and the volumes of other containers: those are found by name.
+/// A parsed request. Networks and volumes from other containers are not included, because they must
+/// be looked up by name.
 pub(super) struct Asked {
     pub(super) wish: Wish,
     pub(super) host: Host,
     pub(super) warnings: Vec<String>,
 }
 
-/// See the module.
+/// Parses the request body and merges in the image's defaults.
 pub(super) fn read(body: &Value, name: &str, image: &Image) -> Result<Asked, Fault> {
     let given = go::field(body, "HostConfig");
     let (config, host) = (go::read::<Config>(body)?.over(&image.config)?, go::read::<Host>(given)?);

@@ -1,4 +1,4 @@
-//! Images as an archive, out and in. What is loaded is the cluster's too.
+//! `docker save` and `docker load`. Loaded images are also published to the cluster.
 
 use std::io;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use crate::wire::{Answer, Call, Fault, reply};
 pub(super) async fn save(engine: &Arc<Engine>, call: Call) -> Answer {
     let asked = if call.object.is_empty() { call.texts("names") } else { vec![call.object.clone()] };
     if asked.is_empty() {
-        return Err(Fault::bad("no image is named"));
+        return Err(Fault::bad("no image was specified"));
     }
     let catalog = Catalog::read(engine).await?;
     let references = asked.iter().map(|text| references(&catalog, text)).collect::<Result<Vec<_>, _>>()?.concat();
     let mut pieces = engine.local()?.save_images(pb::SaveImagesRequest { references: references.clone() }).await?.into_inner();
-    // What cannot be packed is known before the first piece, while there is a status to say it with.
+    // Wait for the first chunk, so that an early failure can still be reported with an HTTP status.
     let first = pieces.message().await?;
     for entry in references.iter().filter_map(|reference| catalog.find(reference).ok()) {
         tell(engine, "save", &entry.id, &entry.id);
@@ -30,7 +30,8 @@ pub(super) async fn save(engine: &Arc<Engine>, call: Call) -> Answer {
     reply::stream("application/x-tar", pieces.map_ok(|message| message.piece.into()).map_err(io::Error::other))
 }
 
-/// What the daemon is to save. A repository means all its tags, and an id none.
+/// Returns the references for the daemon to save. A repository expands to all its tags, and an ID
+/// is saved without tags.
 fn references(catalog: &Catalog, text: &str) -> Result<Vec<String>, Fault> {
     let name = parsed(text).ok();
     let all = name.as_ref().filter(|_| is_bare(text)).map(|name| catalog.tags_of(name)).unwrap_or_default();
@@ -42,15 +43,16 @@ fn references(catalog: &Catalog, text: &str) -> Result<Vec<String>, Fault> {
 }
 
 pub(super) async fn load(engine: &Arc<Engine>, mut call: Call) -> Answer {
-    // An archive that is cut off lacks what it names, and is refused for that.
+    // A body error just ends the stream. The import then rejects the truncated archive because
+    // content is missing.
     let pieces = call.body().take_while(|piece| std::future::ready(piece.is_ok()));
     let pieces = pieces.map(|piece| pb::ImportImageRequest { piece: piece.unwrap_or_default().into(), name: String::new() }).boxed();
-    // Boxed at once: the compiler cannot prove of such a call within a future that it may be sent.
+    // The future is boxed because the compiler cannot otherwise prove that it is `Send`.
     let mut daemon = engine.local()?;
     let importing: BoxFuture<'_, _> = Box::pin(daemon.import_image(pieces));
     let images = match importing.await {
         Ok(imported) => imported.into_inner().images,
-        // Clients look for it there.
+        // Clients expect the error in the response stream.
         Err(status) => return reply::objects(stream::iter([failure(&status.into())])),
     };
     let mut lines = Vec::new();

@@ -1,5 +1,6 @@
-//! What both ways to build share: the daemon builds from a folder of this host, and tells each step. `classic` is the way of one request,
-//! `super::buildkit` that of buildx. Before either, `needs` fetches the images that the client has the logins for.
+//! Code shared by both build APIs: `classic`, which uses a single request, and `super::buildkit`,
+//! which buildx uses. The daemon builds from a directory on this host and reports each step. Before
+//! that, `dependencies` pulls the required images with the client's credentials.
 
 mod classic;
 mod needs;
@@ -21,18 +22,19 @@ use crate::wire::Fault;
 pub(super) use classic::classic;
 pub(super) use needs::{Needs, clean};
 
-/// Lines that may wait for a slow reader.
+/// The number of messages that are buffered for a slow client.
 const WAITING: usize = 64;
-/// Microseconds in which a quota of processor time counts, unless others are named.
+/// The default CPU quota period in microseconds.
 const PERIOD: u64 = 100_000;
 
-/// Something that happened to a step.
+/// A progress event of a build step.
 pub(super) type Event = pb::BuildImageResponse;
 
-/// Tells of steps: the builder's, and those around them.
+/// Reports the progress of the builder's steps and of the internal steps around them.
 pub(super) struct Progress {
     to: mpsc::Sender<Event>,
-    /// The builder counts up from one, and this down from the end.
+    /// The next internal step number. It counts down from the maximum, because the builder counts
+    /// up from 1.
     last: AtomicU32,
 }
 
@@ -43,11 +45,11 @@ impl Progress {
     }
 
     async fn say(&self, event: Event) {
-        // Whoever does not listen any more drops the build.
+        // If the receiver is gone, the build is about to be dropped too.
         let _ = self.to.send(event).await;
     }
 
-    /// Does something as a step of its own.
+    /// Runs `work` and reports it as an internal build step.
     pub(super) async fn step<T>(&self, title: &str, work: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
         let step = self.last.fetch_sub(1, Ordering::Relaxed);
         let event = |event: BuildEvent, line| Event { step, event: event.into(), line, ..Event::default() };
@@ -58,11 +60,11 @@ impl Progress {
     }
 }
 
-/// Has the daemon build from the files in a folder. The build ends when this is dropped.
+/// Runs a build in the daemon, with `folder` as the context. Dropping the future cancels the build.
 pub(super) async fn run(engine: &Engine, order: pb::BuildOrder, folder: &Path, progress: &Progress) -> Result<pb::Image, Fault> {
     let names = order.names.iter().map(|name| parsed(name)).collect::<Result<Vec<_>, _>>()?;
     let mark = cluster_runtime::archive::mark(folder).map_err(Fault::failed)?;
-    // What was to be pulled anew has been.
+    // Any images that had to be pulled again have been pulled already.
     let order = pb::BuildOrder { folder: folder.to_string_lossy().into_owned(), mark, pull: false, ..order };
     let asked = stream::iter([pb::BuildImageRequest { order: Some(order), ..Default::default() }]);
     let mut said = engine.local()?.build_image(asked).await?.into_inner();
@@ -79,34 +81,36 @@ pub(super) async fn run(engine: &Engine, order: pb::BuildOrder, folder: &Path, p
     Err(Fault::failed("the daemon ended the build without a result"))
 }
 
-/// A Dockerfile or the like among the files that were sent; none when it is not there. No link leads out of them.
+/// Reads a text file, such as a Dockerfile, from the build context. Returns `None` if it does not
+/// exist. Symlinks that point outside the context are rejected.
 pub(super) fn text(folder: &Path, name: &str) -> Result<Option<String>, Fault> {
-    let unread = |error: io::Error| Fault::bad(format!("{name} cannot be read: {error}"));
+    let unread = |error: io::Error| Fault::bad(format!("cannot read {name}: {error}"));
     let path = match fs::canonicalize(folder.join(name.trim_start_matches('/'))) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         path => path.map_err(unread)?,
     };
     if !path.starts_with(fs::canonicalize(folder).map_err(unread)?) || !path.is_file() {
-        return Err(Fault::bad(format!("{name} is no file within the build context")));
+        return Err(Fault::bad(format!("{name} is not a regular file within the build context")));
     }
     let mut bytes = Vec::new();
     if File::open(path).and_then(|file| file.take(SPEC_BYTES as u64).read_to_end(&mut bytes)).map_err(unread)? == SPEC_BYTES {
-        return Err(Fault::bad(format!("{name} has more than {} KiB", SPEC_BYTES >> 10)));
+        return Err(Fault::bad(format!("{name} exceeds the size limit of {} KiB", SPEC_BYTES >> 10)));
     }
     Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
 }
 
-/// Billionths of a processor.
+/// Converts a CPU quota and period to billionths of a CPU.
 pub(super) fn nano_cpus(quota: Option<u64>, period: Option<u64>) -> u64 {
     quota.unwrap_or_default().saturating_mul(1_000_000_000) / period.filter(|period| *period > 0).unwrap_or(PERIOD)
 }
 
-/// What docker's builders can do and ours cannot.
+/// Returns the error for a Docker build feature that this builder does not support.
 pub(super) fn lacking(what: &str, instead: &str) -> Fault {
     Fault::refused(format!("the cluster's builder does not support {what}: {instead}"))
 }
 
-/// What work says. It goes on while that is read, and ends when nobody reads any more.
+/// Returns a stream of the items that `work` sends. `work` runs while the stream is polled and is
+/// canceled when the stream is dropped.
 pub(super) fn while_read<T, F>(work: impl FnOnce(mpsc::Sender<T>) -> F) -> BoxStream<'static, T>
 where
     T: Send + 'static,

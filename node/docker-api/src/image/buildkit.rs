@@ -1,7 +1,9 @@
-//! Builds as buildx and Compose ask for them: BuildKit's calls, with the cluster's builder behind them.
+//! The BuildKit API that buildx and Compose use, implemented on top of the cluster's builder.
 //!
-//! A client opens two connections. On `/grpc` it calls us (`control`), on `/session` we call it for files, secrets and logins (`session`). It
-//! never looks into what a Dockerfile is turned into, so no graph is made, and none that a client brings is run.
+//! A client opens two connections. On `/grpc` it calls the server (`control`), and on `/session`
+//! the server calls the client for files, secrets and credentials (`session`). Clients never
+//! inspect the LLB graph of a Dockerfile, so none is generated, and graphs that clients send are
+//! not run.
 
 mod control;
 mod job;
@@ -24,10 +26,12 @@ use crate::wire::{Answer, Call, Fault, reply};
 use control::Control;
 pub(super) use session::Sessions;
 
-/// Calls at a time on one connection. A build has three, and Compose builds all its services at once.
+/// The maximum number of concurrent RPCs on one connection. A build uses three, and Compose builds
+/// all its services at once.
 const CALLS: u32 = 1024;
 
-/// It is never refused to who may build: buildx would then build in a container of its own, and leave no image.
+/// Serves the control connection. This must succeed for any caller that may build, because buildx
+/// would otherwise build in its own container and not store the image.
 pub(super) async fn grpc(engine: &Arc<Engine>, mut call: Call) -> Answer {
     let (upgrade, control) = (upgrade(&mut call)?, Arc::new(Control::new(Arc::clone(engine))));
     tokio::spawn(call.gone.run_until_cancelled_owned(async move {
@@ -50,7 +54,7 @@ pub(super) async fn session(engine: &Arc<Engine>, mut call: Call) -> Answer {
 }
 
 fn upgrade(call: &mut Call) -> Result<OnUpgrade, Fault> {
-    call.upgrade().filter(|_| call.header("upgrade") == "h2c").ok_or_else(|| Fault::bad("this request needs `Upgrade: h2c`"))
+    call.upgrade().filter(|_| call.header("upgrade") == "h2c").ok_or_else(|| Fault::bad("this request requires the `Upgrade: h2c` header"))
 }
 
 fn switched() -> Answer {

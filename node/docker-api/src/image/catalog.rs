@@ -1,5 +1,6 @@
-//! The images of this host and of the cluster as one list, one entry for each id. A tag that both have means what it means to the cluster, so
-//! every host gives the same id for it. Nothing is fetched for that but configurations.
+//! Merges the images of this host and of the cluster into one list, with one entry per image ID. If
+//! both have a tag, the cluster's takes precedence, so every host resolves it to the same ID. Only
+//! image configurations are fetched for this.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,12 +16,12 @@ use super::parsed;
 use crate::engine::Engine;
 use crate::wire::Fault;
 
-/// Configurations that are fetched at the same time.
+/// The maximum number of configurations that are fetched concurrently.
 const PARALLEL: usize = 8;
 
-/// See the module.
+/// The merged image list.
 pub(super) struct Catalog {
-    /// The newest first.
+    /// The images, newest first.
     pub(super) entries: Vec<Entry>,
 }
 
@@ -29,20 +30,21 @@ pub(super) struct Catalog {
 pub(super) struct Entry {
     pub(super) id: String,
     pub(super) tags: BTreeSet<ImageRef>,
-    /// The tags that are the cluster's.
+    /// The tags that belong to the cluster.
     pub(super) shared: BTreeSet<ImageRef>,
-    /// Its repositories, each with the digest that it has there.
+    /// The image's digest reference in each of its repositories.
     pub(super) digests: BTreeSet<ImageRef>,
-    /// The digests of its manifests in this host's store; none when only the cluster has it.
+    /// The digests of its manifests in this host's store. Empty if only the cluster has the image.
     pub(super) here: Vec<String>,
-    /// Seconds since the epoch.
+    /// The creation time in seconds since the epoch.
     pub(super) created: i64,
-    /// Unpacked when it is here, else packed.
+    /// The unpacked size if the image is on this host, or else the compressed size.
     pub(super) size: u64,
     pub(super) labels: BTreeMap<String, String>,
 }
 
-/// What the images that only the cluster has say of themselves, by id. That never changes.
+/// A cache of the configurations of images that only the cluster has, by ID. Configurations are
+/// immutable.
 #[derive(Default)]
 pub(super) struct Configurations(Mutex<BTreeMap<String, Arc<Value>>>);
 
@@ -53,7 +55,8 @@ impl Configurations {
 }
 
 impl Catalog {
-    /// Enough to find an image. While no manager answers it has those of this host.
+    /// Reads enough of the catalog to look up images. If no manager is reachable, it only contains
+    /// this host's images.
     pub(super) async fn read(engine: &Engine) -> Result<Self, Fault> {
         let store = engine.images.store()?;
         let kept = engine.local()?.list_images(pb::ListImagesRequest {}).await?.into_inner().kept;
@@ -63,7 +66,8 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// The same, with time and labels of the images that are not here.
+    /// Reads the catalog, including the creation time and labels of images that are not on this
+    /// host.
     pub(super) async fn described(engine: &Engine) -> Result<Self, Fault> {
         let described = futures::stream::iter(Self::read(engine).await?.entries).map(|entry| entry.described(engine));
         let mut entries: Vec<Entry> = described.buffered(PARALLEL).collect().await;
@@ -83,7 +87,7 @@ impl Catalog {
             }
         }
         for (name, kept) in &shared {
-            // A choice of images has no id but that of the one for this host.
+            // An index has no ID of its own, so use that of the image for this host's platform.
             let chosen = || images.iter().find(|image| image.index.as_ref() == Some(&kept.digest)).map_or(&kept.digest, |image| &image.id);
             let id = if kept.id.is_empty() { chosen() } else { &kept.id };
             let created = i64::try_from(kept.pushed_ms / 1000).unwrap_or_default();
@@ -94,7 +98,7 @@ impl Catalog {
         Self { entries: entries.into_values().collect() }
     }
 
-    /// The image that a name, a digest, an id or the beginning of one means.
+    /// Finds an image by name, digest, ID or ID prefix.
     pub(super) fn find(&self, text: &str) -> Result<&Entry, Fault> {
         let digits = text.strip_prefix("sha256:").unwrap_or(text);
         let is_id = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -105,13 +109,13 @@ impl Catalog {
         let mut fitting = self.entries.iter().filter(|entry| is_id && entry.id.trim_start_matches("sha256:").starts_with(digits));
         match (fitting.next(), fitting.next()) {
             (Some(entry), None) => Ok(entry),
-            (Some(_), Some(_)) => Err(Fault::bad(format!("{text} is ambiguous: give more digits of the id"))),
+            (Some(_), Some(_)) => Err(Fault::bad(format!("{text} is ambiguous; use a longer ID prefix"))),
             (None, _) if text.starts_with("sha256:") || digits.len() == 64 => Err(Fault::missing(format!("No such image: {text}"))),
             (None, _) => Err(Fault::missing(format!("No such image: {}", name?.familiar()))),
         }
     }
 
-    /// All tags of a name's repository.
+    /// Returns all tags in the same repository as `name`.
     pub(super) fn tags_of(&self, name: &ImageRef) -> Vec<ImageRef> {
         let tags = self.entries.iter().flat_map(|entry| &entry.tags);
         tags.filter(|tag| (&tag.registry, &tag.repository) == (&name.registry, &name.repository)).cloned().collect()
@@ -136,7 +140,7 @@ impl Entry {
         }
     }
 
-    /// What the daemon finds it by.
+    /// Returns a reference by which the daemon can find the image.
     pub(super) fn reference(&self) -> String {
         self.here.first().cloned().or_else(|| self.shared.first().map(ToString::to_string)).unwrap_or_default()
     }
@@ -149,7 +153,8 @@ impl Entry {
         self
     }
 
-    /// What it says of itself, when only the cluster has it, and gives that now.
+    /// Returns the configuration of an image that only the cluster has, if it is currently
+    /// available.
     pub(super) async fn afar(&self, engine: &Engine) -> Option<Arc<Value>> {
         let name = self.digests.first().filter(|_| self.here.is_empty())?;
         if let Some(known) = engine.images.configurations.known().get(&self.id) {
@@ -163,9 +168,10 @@ impl Entry {
     }
 }
 
-/// What a tag of the cluster is called here. One that nobody vouches for has its plain name only on the host that has set it.
+/// Returns the local name of a cluster tag. An unverified tag only has its short name on the host
+/// that set it; elsewhere it is prefixed with the cluster registry.
 fn name(kept: &pb::KeptImage, images: &[Image]) -> Option<ImageRef> {
-    // The cluster writes the port of a registry behind `_`.
+    // The cluster stores a registry's port after `_` instead of `:`.
     let port = kept.name.split_once('/').and_then(|(host, rest)| Some((host.rsplit_once('_')?, rest)));
     let port = port.filter(|((host, port), _)| (host.contains('.') || *host == "localhost") && port.parse::<u16>().is_ok());
     let plain = port.map_or_else(|| kept.name.clone(), |((host, port), rest)| format!("{host}:{port}/{rest}")).parse::<ImageRef>().ok();
@@ -177,7 +183,7 @@ fn own_registry() -> String {
     format!("localhost:{REGISTRY_PORT}")
 }
 
-/// A time by RFC 3339 in seconds since the epoch; zero when it is none.
+/// Converts an RFC 3339 time to seconds since the epoch. Returns 0 if it is invalid.
 pub(super) fn seconds(time: &str) -> i64 {
     time.parse::<jiff::Timestamp>().map_or(0, jiff::Timestamp::as_second)
 }

@@ -1,4 +1,4 @@
-//! Makes an image of one layer from a tar of files.
+//! `docker import`: creates a single-layer image from a tar archive.
 
 use std::sync::Arc;
 
@@ -14,8 +14,8 @@ use crate::wire::{Answer, Call, Fault, reply};
 pub(super) async fn import(engine: &Arc<Engine>, mut call: Call) -> Answer {
     match call.text("fromSrc") {
         "-" => {}
-        "" => return Err(Fault::bad("fromImage or fromSrc is needed")),
-        _ => return Err(Fault::refused("a tar is not fetched from here: send it, as in `curl URL | docker import - NAME`")),
+        "" => return Err(Fault::bad("either fromImage or fromSrc is required")),
+        _ => return Err(Fault::refused("importing from a URL is not supported; send the archive instead: `curl URL | docker import - NAME`")),
     }
     let name = Some(call.text("repo")).filter(|repo| !repo.is_empty()).map(|repo| named(repo, call.text("tag"))).transpose()?;
     if name.as_ref().is_some_and(|name| name.digest.is_some()) {

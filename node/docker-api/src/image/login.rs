@@ -1,4 +1,5 @@
-//! Who a client is to a registry. It is used for that one call, and kept nowhere. Without it, what `cluster login` has left is used.
+//! Parses the registry credentials that a client sends. They are used for that request only and
+//! never stored. Without them, the credentials from `cluster login` are used.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use super::refusal;
 use crate::engine::Engine;
 use crate::wire::{Answer, Call, Fault, reply};
 
-/// Clients differ in their capitals, and send null for what they lack.
+/// Docker's auth configuration. Clients differ in capitalization, and send null for missing fields.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Login {
@@ -23,7 +24,7 @@ pub(super) struct Login {
     username: Option<String>,
     #[serde(alias = "Password")]
     password: Option<String>,
-    /// Both of these, in base64.
+    /// `username:password` in base64.
     auth: Option<String>,
     #[serde(alias = "ServerAddress")]
     serveraddress: Option<String>,
@@ -34,12 +35,12 @@ pub(super) struct Login {
 }
 
 impl Login {
-    /// Those of a pull or push.
+    /// Returns the credentials of a pull or push request.
     pub(super) fn of(call: &Call) -> Result<Option<Credentials>, Fault> {
         header::<Self>(call, "X-Registry-Auth")?.credentials()
     }
 
-    /// Those of a build, by registry.
+    /// Returns the credentials of a build request, by registry.
     pub(super) fn all_of(call: &Call) -> Result<BTreeMap<String, Self>, Fault> {
         let all: BTreeMap<String, Self> = header(call, "X-Registry-Config")?;
         Ok(all.into_iter().map(|(address, login)| (registry(&address), login)).collect())
@@ -51,7 +52,8 @@ impl Login {
             let text = String::from_utf8(decode(self.auth.as_ref()?)?).ok()?;
             text.split_once(':').map(|(name, password)| (name.to_owned(), password.to_owned()))
         };
-        // After `az acr login`, the client sends a placeholder user with an empty password beside the token.
+        // After `az acr login`, the client sends a placeholder user with an empty password beside
+        // the token.
         let token = given(&self.identitytoken).map(|token| (IDENTITY_TOKEN.to_owned(), token));
         match token.or_else(|| given(&self.username).zip(given(&self.password))).or_else(joined) {
             None if given(&self.registrytoken).is_some() => Err(no_bearer_tokens()),
@@ -61,13 +63,13 @@ impl Login {
 }
 
 fn no_bearer_tokens() -> Fault {
-    Fault::refused("a registry's bearer token is not supported: run `docker login` with a password or an access token")
+    Fault::refused("registry bearer tokens are not supported; run `docker login` with a password or an access token")
 }
 
-/// Asks the registry whether it lets somebody in.
+/// Checks credentials against a registry for `docker login`.
 pub(super) async fn check(engine: &Arc<Engine>, mut call: Call) -> Answer {
     let login: Login = call.json().await?;
-    let credentials = login.credentials()?.ok_or_else(|| Fault::bad("a name and a password are needed"))?;
+    let credentials = login.credentials()?.ok_or_else(|| Fault::bad("a user name and password are required"))?;
     let registry = registry(login.serveraddress.as_deref().unwrap_or_default());
     engine.images.store()?.enter(&registry, credentials).await.map_err(|error| match error {
         cluster_image::ImageError::NotAuthorised { reason, .. } => {
@@ -80,15 +82,15 @@ pub(super) async fn check(engine: &Arc<Engine>, mut call: Call) -> Answer {
 
 fn header<T: DeserializeOwned + Default>(call: &Call, name: &str) -> Result<T, Fault> {
     let read = decode(call.header(name)).and_then(|bytes| if bytes.is_empty() { Some(None) } else { serde_json::from_slice(&bytes).ok() });
-    Ok(read.ok_or_else(|| Fault::bad(format!("invalid {name} header: it is no JSON in base64")))?.unwrap_or_default())
+    Ok(read.ok_or_else(|| Fault::bad(format!("invalid {name} header: expected base64-encoded JSON")))?.unwrap_or_default())
 }
 
-/// Base64 of either alphabet.
+/// Decodes standard or URL-safe base64.
 fn decode(text: &str) -> Option<Vec<u8>> {
     URL_SAFE_NO_PAD.decode(text.trim_end_matches('=').replace('+', "-").replace('/', "_")).ok()
 }
 
-/// The registry of an address, as names of images have it.
+/// Converts a server address to the registry name that is used in image references.
 fn registry(address: &str) -> String {
     let host = address.split_once("://").map_or(address, |(_, rest)| rest).split('/').next().unwrap_or_default();
     let is_default = matches!(host.strip_suffix(DEFAULT_REGISTRY), Some("index." | "registry-1."));

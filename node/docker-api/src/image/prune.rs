@@ -1,5 +1,5 @@
-//! Frees this host's disk of images that nothing uses, and of what builds remember. The cluster keeps its images and their names: a host that
-//! tidies up takes nothing from the others.
+//! Prunes unused images and the build cache on this host. The cluster's images and tags are kept,
+//! so pruning one host does not affect the others.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub(super) async fn images(engine: &Arc<Engine>, call: Call) -> Answer {
     let (mut done, mut freed) = (Vec::new(), 0);
     for entry in catalog.entries.iter().filter(is_free).filter(|entry| entry.created < until && filters.allows_labels(&entry.labels)) {
         let (deleted, bytes) = match remove::delete(engine, entry).await {
-            // A container has taken it meanwhile, or somebody else has removed it.
+            // A container started using the image in the meantime, or it was already removed.
             Err(fault) if [StatusCode::CONFLICT, StatusCode::NOT_FOUND].contains(&fault.status) => continue,
             deleted => deleted?,
         };
@@ -39,22 +39,24 @@ pub(super) async fn builds(engine: &Arc<Engine>, call: Call) -> Answer {
     if ["keep-storage", "reserved-space", "max-used-space", "min-free-space"].iter().any(|key| call.flag(key)) {
         return Err(by_size());
     }
-    // Nothing of it has a label.
+    // Build cache entries have no labels.
     let gone = if filters.values("label").is_empty() { forget(engine, until(&filters)?).await? } else { Vec::new() };
     let (ids, sizes): (Vec<String>, Vec<u64>) = gone.into_iter().unzip();
     reply::json(&json!({ "CachesDeleted": Some(ids).filter(|ids| !ids.is_empty()), "SpaceReclaimed": sizes.iter().sum::<u64>() }))
 }
 
 pub(super) fn by_size() -> Fault {
-    Fault::refused("the builds' cache is not pruned to a size, it stays below a tenth of the disk by itself: prune all, or with `until`")
+    Fault::refused("pruning the build cache to a size is not supported, because it is automatically limited \
+     to a tenth of the disk; prune everything, or use the `until` filter")
 }
 
-/// Gives up what builds remember: all, or the steps that were made before a time. Id and size of what is gone.
+/// Prunes the whole build cache, or only the steps created before `until`. Returns the ID and size
+/// of each removed entry.
 pub(super) async fn forget(engine: &Engine, until: Option<i64>) -> Result<Vec<(String, u64)>, Fault> {
     let builder = engine.images.builder()?;
     let before = remembered(engine).await?;
     builder.images.forget_steps(move |made| until.is_some_and(|until| seconds(made) >= until)).await.map_err(refusal)?;
-    // Nobody knows when these were last of use.
+    // Cache mounts have no last-used time, so only a full prune removes them.
     if until.is_none() {
         builder.clear_cache_mounts().await.map_err(Fault::failed)?;
     }
@@ -62,13 +64,14 @@ pub(super) async fn forget(engine: &Engine, until: Option<i64>) -> Result<Vec<(S
     Ok(before.into_iter().filter(|thing| !left.contains(&thing.id)).map(|thing| (thing.id, thing.size)).collect())
 }
 
-/// The layers of steps that no image has, and the folders that builds keep.
+/// Returns the cached layers that belong to no image, and the cache mounts.
 pub(super) async fn remembered(engine: &Engine) -> Result<Vec<cluster_image::Holding>, Fault> {
     let builder = engine.images.builder()?;
     Ok([builder.images.cached().things, builder.cache_mounts().await.map_err(Fault::failed)?.things].concat())
 }
 
-/// The filter `until` in seconds since the epoch: it may be these, a time, a day, or how long ago.
+/// Parses the `until` filter into seconds since the epoch. It may be a Unix timestamp, an RFC 3339
+/// time, a date or a duration.
 pub(super) fn until(filters: &Filters) -> Result<Option<i64>, Fault> {
     let Some(text) = filters.values("until").first() else { return Ok(None) };
     let exact = || nanoseconds(text).and_then(|nanoseconds| i64::try_from(nanoseconds / 1_000_000_000).ok());

@@ -1,4 +1,5 @@
-//! Fetches an image for this host, or only asks what it is. The cluster is asked before the registry that the name says.
+//! `docker pull`, and the endpoint that inspects an image without pulling it. The cluster registry
+//! is tried before the registry in the image's name.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +16,8 @@ use super::{failure, is_bare, named, parsed, refusal, repository, short, tell};
 use crate::engine::Engine;
 use crate::wire::{Answer, Call, Fault, reply};
 
-/// Steps that may wait for a slow reader. One that he misses is made up by a later one.
+/// The number of progress events that are buffered for a slow client. A dropped event is superseded
+/// by a later one.
 const WAITING: usize = 256;
 
 type Line = Result<Value, Fault>;
@@ -23,7 +25,7 @@ type Line = Result<Value, Fault>;
 pub(super) async fn pull(engine: &Arc<Engine>, call: Call) -> Answer {
     let name = named(call.text("fromImage"), call.text("tag"))?;
     if call.text("tag").is_empty() && is_bare(call.text("fromImage")) {
-        return Err(Fault::refused(format!("all tags of a repository are not pulled at once: name one, as in {}", name.familiar())));
+        return Err(Fault::refused(format!("pulling all tags of a repository is not supported; specify a tag, such as {}", name.familiar())));
     }
     let (engine, credentials, wanted) = (Arc::clone(engine), Login::of(&call)?, name.clone());
     let mut lines = while_read(|say| async move {
@@ -31,7 +33,7 @@ pub(super) async fn pull(engine: &Arc<Engine>, call: Call) -> Answer {
             let _ = say.send(Err(fault)).await;
         }
     });
-    // Until the registry has the image, a failure has a status of its own.
+    // Wait for the first line, so that a failure to find the image gets its own HTTP status.
     let Some(first) = call.gone.run_until_cancelled(lines.next()).await.flatten().transpose()? else { return reply::done() };
     let head = json!({ "status": format!("Pulling from {}", name.repository), "id": name.digest.or(name.tag) });
     reply::objects(stream::iter([head, first]).chain(lines.map(|line| line.unwrap_or_else(|fault| failure(&fault)))))
@@ -63,12 +65,12 @@ async fn all(say: &mpsc::Sender<Line>, lines: Vec<Value>) {
     }
 }
 
-/// The parts that are being fetched.
+/// The digests of the blobs that are being downloaded.
 #[derive(Default)]
 struct Layers(BTreeSet<String>);
 
 impl Layers {
-    /// What docker says of a step.
+    /// Converts a progress event to Docker's status lines.
     fn take(&mut self, step: PullProgress) -> Vec<Value> {
         match step {
             PullProgress::Manifest => Vec::new(),
@@ -86,7 +88,7 @@ fn layer(digest: &str, status: &str) -> Value {
     json!({ "status": status, "id": short(digest), "progressDetail": {} })
 }
 
-/// Clients look for these words.
+/// Converts a pull error to Docker's wording, which clients match.
 fn missing(name: &ImageRef, error: ImageError) -> Fault {
     match error {
         ImageError::NotFound { .. } => Fault::missing(format!("manifest for {} not found: manifest unknown: {error}", name.familiar())),
@@ -98,7 +100,8 @@ fn missing(name: &ImageRef, error: ImageError) -> Fault {
     }
 }
 
-/// What a name means now, and for which platforms: clients pin services by it.
+/// Returns the current digest and platforms of a reference. Clients use this to pin a service's
+/// image.
 pub(super) async fn distribution(engine: &Arc<Engine>, call: Call) -> Answer {
     let name = parsed(&call.object)?;
     let found = engine.images.store()?.survey(&name, Login::of(&call)?).await.map_err(|error| missing(&name, error))?;

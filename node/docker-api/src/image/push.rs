@@ -1,4 +1,5 @@
-//! Sends an image to the registry that its name says. A name without registry and user goes to the cluster.
+//! Pushes an image to the registry in its name. A name without a registry or user is pushed to the
+//! cluster.
 
 use std::sync::Arc;
 
@@ -57,7 +58,7 @@ async fn send(engine: &Engine, name: &ImageRef, credentials: String, lines: &mps
     Err(Fault::failed("the push ended without a result"))
 }
 
-/// The lines that Docker sends for a step.
+/// Converts a progress event to Docker's status lines.
 fn progress(name: &ImageRef, step: &pb::PushImageProgress) -> Vec<Value> {
     let pb::PushImageProgress { digest, done, total, .. } = step;
     let (status, detail) = match step.stage() {
@@ -76,7 +77,7 @@ fn progress(name: &ImageRef, step: &pb::PushImageProgress) -> Vec<Value> {
     vec![json!({ "status": status, "id": short(digest), "progressDetail": detail })]
 }
 
-/// Docker's clients look for the word "unauthorized".
+/// Rewords an authorization error, because Docker clients match the word "unauthorized".
 fn reworded(fault: Fault) -> Fault {
-    Fault { message: fault.message.replacen("not authorised to push", "unauthorized to push", 1), ..fault }
+    Fault { message: fault.message.replacen("not authorized to push", "unauthorized to push", 1), ..fault }
 }

@@ -1,5 +1,5 @@
-//! Takes a name away, from this host and from the cluster, and with its last name the image from this host. Services keep what they run: their
-//! specs name content.
+//! `docker rmi`: removes a tag from this host and the cluster, and removes the image from this host
+//! with its last tag. Services are not affected, because their specs reference images by digest.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub(super) async fn remove(engine: &Arc<Engine>, call: Call) -> Answer {
     reply::json(&json!(done))
 }
 
-/// The names that go, and whether the image does.
+/// Returns the names to remove, and whether to delete the image too.
 fn judge(entry: &Entry, asked: &str, is_used: bool, is_forced: bool) -> Result<(Vec<ImageRef>, bool), Fault> {
     let (id, tags) = (short(&entry.id), Vec::from_iter(entry.tags.iter().cloned()));
     let conflict = |what: String| Err(Fault::conflict(format!("conflict: unable to {what}")));
@@ -41,7 +41,7 @@ fn judge(entry: &Entry, asked: &str, is_used: bool, is_forced: bool) -> Result<(
             conflict(format!("remove repository reference \"{asked}\" (must force) - a container is using its referenced image {id}"))
         }
         Some(name) => Ok((vec![name], !is_used)),
-        None if is_used => conflict(format!("delete {id} (cannot be forced) - image is being used by a container: remove that first")),
+        None if is_used => conflict(format!("delete {id} (cannot be forced) - image is being used by a container: remove the container first")),
         None if !is_forced && tags.iter().map(repository).collect::<BTreeSet<_>>().len() > 1 => {
             conflict(format!("delete {id} (must be forced) - image is referenced in multiple repositories"))
         }
@@ -49,14 +49,15 @@ fn judge(entry: &Entry, asked: &str, is_used: bool, is_forced: bool) -> Result<(
     }
 }
 
-/// The ids of the images that containers or builds of this host hold.
+/// Returns the IDs of the images that containers or builds on this host are using.
 pub(super) fn used(store: &ImageStore) -> BTreeSet<String> {
     store.holdings().things.into_iter().filter(|thing| thing.is_used).map(|thing| thing.id).collect()
 }
 
 async fn untag(engine: &Engine, entry: &Entry, name: &ImageRef) -> Result<(), Fault> {
     engine.images.store()?.untag(name).await.map_err(refusal)?;
-    // This host has the name no more, so the daemon takes it from the cluster alone. A digest would still mean the image here.
+    // The name no longer exists locally, so the daemon only removes it from the cluster. Skip
+    // digests, which would still resolve to the local image.
     if name.digest.is_none() {
         match engine.local()?.remove_image(pb::RemoveImageRequest { reference: name.to_string() }).await.map_err(Fault::from) {
             Err(fault) if fault.status != StatusCode::NOT_FOUND => return Err(fault),
@@ -67,7 +68,7 @@ async fn untag(engine: &Engine, entry: &Entry, name: &ImageRef) -> Result<(), Fa
     Ok(())
 }
 
-/// Removes what this host has of an image. What is said of that, and the bytes that are free.
+/// Deletes an image from this host. Returns the response item and the number of bytes freed.
 pub(super) async fn delete(engine: &Engine, entry: &Entry) -> Result<(Value, u64), Fault> {
     let mut freed = 0;
     for digest in &entry.here {

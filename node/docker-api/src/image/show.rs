@@ -1,4 +1,4 @@
-//! Images in docker's words: the list, one of them, and how it was made.
+//! Formats images for `docker images`, `docker image inspect` and `docker history`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
     let times = |key| filters.values(key).iter().map(|other| Ok(catalog.find(other)?.created)).collect::<Result<Vec<_>, Fault>>();
     let before = times("before")?.into_iter().chain(prune::until(&filters)?).min().unwrap_or(i64::MAX);
     let (since, dangling) = (times("since")?.into_iter().max().unwrap_or(i64::MIN), filters.flag("dangling")?);
-    // Before 1.41 the name had a parameter of its own.
+    // Before API 1.41, the name filter was a separate parameter.
     let patterns = [filters.values("reference"), &call.texts("filter")].concat();
     let fitting = catalog.entries.iter().filter(|entry| {
         let is_in_time = since < entry.created && entry.created < before;
@@ -33,7 +33,7 @@ pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
     reply::json(&items.into())
 }
 
-/// An image with the names that fit one of the patterns, if any does.
+/// Keeps only the names that match one of the patterns. Returns `None` if none match.
 fn narrowed(mut entry: Entry, patterns: &[String]) -> Option<Entry> {
     if patterns.is_empty() {
         return Some(entry);
@@ -44,13 +44,13 @@ fn narrowed(mut entry: Entry, patterns: &[String]) -> Option<Entry> {
     (!entry.tags.is_empty() || !entry.digests.is_empty()).then_some(entry)
 }
 
-/// No star reaches over a slash.
+/// Matches a name against a glob pattern in which `*` does not match a slash.
 fn fits(pattern: &str, name: &str) -> bool {
     let (patterns, parts) = (pattern.split('/'), name.split('/'));
     patterns.clone().count() == parts.clone().count() && patterns.zip(parts).all(|(pattern, part)| cluster_dockerfile::fits(pattern, part))
 }
 
-/// An item of the list. What is not counted is -1.
+/// Formats a list item. Values that are not computed are -1.
 pub(super) fn item(entry: &Entry) -> Value {
     json!({
         "Id": entry.id, "ParentId": "", "RepoTags": names(&entry.tags), "RepoDigests": names(&entry.digests), "Created": entry.created,
@@ -58,7 +58,7 @@ pub(super) fn item(entry: &Entry) -> Value {
     })
 }
 
-/// An item as older clients know it.
+/// Adds the fields that older API versions expect.
 fn aged(mut item: Value, version: Version) -> Value {
     if version < Version(44) {
         item["VirtualSize"] = item["Size"].clone();
@@ -98,7 +98,8 @@ pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
     reply::json(&object)
 }
 
-/// How an image is run, with the fields that docker never leaves out. Variables may hold keys, which no reader gets.
+/// Formats an image's `Config`, including the fields that Docker always sends. Environment
+/// variables may contain secrets, so they are hidden from read-only callers.
 fn settings(said: &Value, access: Access) -> Value {
     let mut settings = json!({ "User": "", "Env": null, "Cmd": null, "Entrypoint": null, "Volumes": null, "WorkingDir": "", "OnBuild": null, "Labels": null });
     for (key, value) in said.as_object().into_iter().flatten().filter(|(key, _)| access == Access::Full || *key != "Env") {
@@ -107,7 +108,8 @@ fn settings(said: &Value, access: Access) -> Value {
     settings
 }
 
-/// Id, configuration and the sizes of the layers of an image, which comes to this host for that.
+/// Returns the ID, configuration and layer sizes of an image, fetching it to this host if
+/// necessary.
 async fn brought(engine: &Engine, entry: &Entry) -> Result<(String, Value, Vec<u64>), Fault> {
     let (id, (config, layers)) = match entry.here.first() {
         Some(digest) => (entry.id.clone(), engine.images.store()?.configuration(digest).map_err(refusal)?),
@@ -119,7 +121,8 @@ async fn brought(engine: &Engine, entry: &Entry) -> Result<(String, Value, Vec<u
     Ok((id, serde_json::from_slice(&config).map_err(Fault::failed)?, layers))
 }
 
-/// The last step first, and it alone has an id. Steps show the arguments of their build, so they are not for readers.
+/// Returns an image's history, newest first. Only the newest entry has an ID. The entries contain
+/// build arguments, so they require full access.
 pub(super) async fn history(engine: &Arc<Engine>, call: Call) -> Answer {
     let catalog = Catalog::read(engine).await?;
     let entry = catalog.find(&call.object)?;
@@ -132,7 +135,7 @@ pub(super) async fn history(engine: &Arc<Engine>, call: Call) -> Answer {
     let told = config["history"].as_array().into_iter().flatten().rev();
     let mut steps: Vec<Value> =
         told.map(|step| item(step, if step["empty_layer"] == true { 0 } else { sizes.pop().unwrap_or(0) })).collect();
-    // An image may say nothing of what it began with.
+    // An image may have no history entries for its base layers.
     steps.extend(sizes.iter().rev().map(|size| item(&Value::Null, *size)));
     if let Some(newest) = steps.first_mut() {
         (newest["Id"], newest["Tags"]) = (json!(id), json!(names(&entry.tags)));

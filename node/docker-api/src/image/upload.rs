@@ -1,4 +1,5 @@
-//! Files that a client sends, on their way to the disk: read on a thread that may wait, into a folder beside the store's layers.
+//! Unpacks files that a client uploads, on a blocking thread, into a temporary directory in the
+//! image store.
 
 use std::io::{self, Read};
 use std::path::Path;
@@ -14,13 +15,13 @@ use super::refusal;
 use crate::engine::Engine;
 use crate::wire::Fault;
 
-/// Bytes of the files of one tar.
+/// The maximum total size of the files in one tar.
 const ROOM: u64 = 128 << 30;
 
-/// What comes, piece by piece.
+/// A stream of uploaded chunks.
 pub(super) type Pieces = BoxStream<'static, io::Result<Bytes>>;
 
-/// Pieces for a thread that may wait.
+/// Adapts a stream to [`Read`] for use on a blocking thread.
 pub(super) struct Upload(StreamReader<Pieces, Bytes>, Handle);
 
 impl Read for Upload {
@@ -29,24 +30,24 @@ impl Read for Upload {
     }
 }
 
-/// Has such a thread read them.
+/// Runs `work` on a blocking thread with a reader for the stream.
 pub(super) async fn read<T: Send + 'static>(
     pieces: Pieces,
     work: impl FnOnce(Upload) -> io::Result<T> + Send + 'static,
 ) -> Result<T, Fault> {
     let upload = Upload(StreamReader::new(pieces), Handle::current());
     let done = tokio::task::spawn_blocking(move || work(upload)).await.map_err(Fault::failed)?;
-    done.map_err(|error| Fault::bad(format!("the files that were sent cannot be taken: {error}")))
+    done.map_err(|error| Fault::bad(format!("failed to unpack the uploaded files: {error}")))
 }
 
-/// The files of a tar. They are gone when this is dropped.
+/// The unpacked files of a tar. They are deleted when this value is dropped.
 pub(super) struct Unpacked {
     folder: std::path::PathBuf,
     workshop: Option<TempDir>,
 }
 
 impl Unpacked {
-    /// No files.
+    /// Creates an empty directory.
     pub(super) fn empty(engine: &Engine) -> Result<Self, Fault> {
         let workshop = engine.images.store()?.workshop().map_err(refusal)?;
         let folder = workshop.path().join("files");
@@ -54,7 +55,7 @@ impl Unpacked {
         Ok(Self { folder, workshop: Some(workshop) })
     }
 
-    /// Unpacks a tar, which may be compressed. Nothing of it leads out of the folder.
+    /// Unpacks a tar, which may be compressed. No entry can escape the directory.
     pub(super) async fn of(engine: &Engine, tar: Pieces) -> Result<Self, Fault> {
         let files = Self::empty(engine)?;
         read(tar, |tar| cluster_runtime::archive::unpack_into(cluster_image::uncompressed(tar)?, &files.folder, None, ROOM).map(|()| files))
@@ -67,7 +68,7 @@ impl Unpacked {
 }
 
 impl Drop for Unpacked {
-    /// Many files take long to delete.
+    /// Deletes the files on a blocking thread, because there may be many.
     fn drop(&mut self) {
         if let (Some(workshop), Ok(runtime)) = (self.workshop.take(), Handle::try_current()) {
             runtime.spawn_blocking(move || drop(workshop));

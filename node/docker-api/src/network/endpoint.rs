@@ -1,4 +1,4 @@
-//! A container in a network, read from and written as docker's `EndpointSettings`.
+//! Converts a container's network endpoints to and from Docker's `EndpointSettings`.
 
 use cluster_standalone::{BRIDGE, Container, Endpoint, Plain, meant};
 use cluster_types::{NetworkId, NetworkMode, Subnet};
@@ -25,7 +25,8 @@ struct Fixed {
     address: String,
 }
 
-/// The place in a network that a client asks for. One that is not there may be there at the start.
+/// Parses a requested endpoint. An unknown network is accepted, because it may exist by the time
+/// the container starts.
 pub(crate) async fn read(engine: &Engine, reference: &str, settings: &Value) -> Result<Endpoint, Fault> {
     let Asked { aliases, links, ipam } = go::read(settings)?;
     let fixed = Some(&ipam.address).filter(|text| !text.is_empty()).map(|text| text.parse()).transpose();
@@ -38,7 +39,8 @@ pub(crate) async fn read(engine: &Engine, reference: &str, settings: &Value) -> 
     Ok(Endpoint { network, name, aliases, links, fixed })
 }
 
-/// The id and the name of a network of the cluster, as far as this host knows them. A worker asks the managers at the start.
+/// Returns the ID and name of a cluster network, if this host can resolve them. A worker queries
+/// the managers when the container starts.
 async fn of_cluster(engine: &Engine, reference: &str) -> Result<(NetworkId, String), Fault> {
     if let Some(network) = meant(&engine.plain()?.borrowed(), reference) {
         return Ok((network.id, network.name.clone()));
@@ -48,7 +50,7 @@ async fn of_cluster(engine: &Engine, reference: &str) -> Result<(NetworkId, Stri
     Ok((id.unwrap_or(NetworkId::from_bits(0)), found["Name"].as_str().unwrap_or(reference).to_owned()))
 }
 
-/// Those of a container, by their networks' names.
+/// Returns a container's endpoints, by network name.
 pub(crate) fn all(plain: &Plain, container: &Container) -> Map<String, Value> {
     let built_in = |name: &str| vec![(name.to_owned(), shown(container, NetworkId::from_bits(0), own::built_in(name).id(), None))];
     let own = container.wish.endpoints.iter().map(|endpoint| {
@@ -91,7 +93,7 @@ fn asked(container: &Container, endpoint: &Endpoint) -> Value {
     })
 }
 
-/// What a client has asked of a place in a network, and does not get.
+/// Returns the requested endpoint options that are not supported.
 pub(crate) fn unheeded(settings: &Value) -> impl Iterator<Item = &'static str> {
     let paths = ["/MacAddress", "/DriverOpts", "/GwPriority", "/IPAMConfig/IPv6Address", "/IPAMConfig/LinkLocalIPs"];
     paths.into_iter().filter(|path| settings.pointer(path).is_some_and(go::is_set)).filter_map(|path| path.rsplit('/').next())

@@ -1,4 +1,4 @@
-//! The networks of this host, read from and written as docker's.
+//! Converts this host's local networks to and from Docker's format.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -13,9 +13,9 @@ use serde_json::{Map, Value, json};
 use crate::engine::Engine;
 use crate::wire::{Fault, go};
 
-/// The option that would keep a network's containers from each other.
+/// The option that, in Docker, can isolate a network's containers from each other.
 const APART: &str = "com.docker.network.bridge.enable_icc";
-/// The option that would keep its ports off the host's other addresses.
+/// The option that, in Docker, binds published ports to one host address.
 const BOUND: &str = "com.docker.network.bridge.host_binding_ipv4";
 
 #[derive(Debug, Default, Deserialize)]
@@ -47,7 +47,7 @@ struct Pool {
     auxiliary_addresses: BTreeMap<String, String>,
 }
 
-/// Makes one: its id, and what of the request has no effect.
+/// Creates a network. Returns its ID and a warning that lists any ignored options.
 pub(super) async fn create(plain: &Plain, body: &Value) -> Result<(String, String), Fault> {
     let asked: Asked = go::read(body)?;
     asked.check()?;
@@ -61,7 +61,7 @@ pub(super) async fn create(plain: &Plain, body: &Value) -> Result<(String, Strin
     }
     let six = (asked.enable_ipv6 || !of_six.is_empty()).then_some("IPv6");
     let unheeded: Vec<&str> = six.into_iter().chain(asked.options.keys().map(String::as_str)).collect();
-    let warning = if unheeded.is_empty() { String::new() } else { format!("No effect here: {}.", unheeded.join(", ")) };
+    let warning = if unheeded.is_empty() { String::new() } else { format!("Ignored unsupported options: {}.", unheeded.join(", ")) };
     Ok((plain.add_network(network).await?.id(), warning))
 }
 
@@ -71,12 +71,12 @@ impl Asked {
             return Err(Fault::bad(format!("invalid network name: {:?}", self.name)));
         }
         let is_other = |key: &str, usual: &str| self.options.get(key).is_some_and(|value| value != usual);
-        match [(APART, "true", "give each its own network"), (BOUND, "0.0.0.0", "name the address with each port")]
+        match [(APART, "true", "put each container on its own network"), (BOUND, "0.0.0.0", "specify the address for each published port")]
             .into_iter()
             .find(|(key, usual, _)| is_other(key, usual))
         {
             Some((key, _, instead)) => {
-                Err(Fault::refused(format!("{key} cannot be had, and the containers would be more open without it: {instead}")))
+                Err(Fault::refused(format!("{key} is not supported, and ignoring it would make the containers less isolated: {instead}")))
             }
             None => Ok(()),
         }
@@ -97,7 +97,7 @@ fn subnet(text: &str) -> Result<Option<Subnet>, Fault> {
     Some(text).filter(|text| !text.is_empty()).map(read).transpose()
 }
 
-/// All of them, with their containers.
+/// Returns all local networks with their containers.
 pub(super) fn all(engine: &Engine) -> Vec<Value> {
     let Ok(plain) = engine.plain() else { return Vec::new() };
     let containers = plain.containers();
@@ -106,7 +106,7 @@ pub(super) fn all(engine: &Engine) -> Vec<Value> {
     plain.networks().iter().map(|network| shown(network, &containers)).chain(others).collect()
 }
 
-/// Those of the cluster in which this host has containers, with what it knows of them.
+/// Returns the cluster networks that this host has containers in, from local information.
 pub(super) async fn of_cluster(engine: &Engine) -> Vec<Value> {
     let Ok(plain) = engine.plain() else { return Vec::new() };
     let (borrowed, containers, own) = (plain.borrowed(), plain.list().await, plain.networks());
@@ -122,7 +122,7 @@ pub(super) async fn of_cluster(engine: &Engine) -> Vec<Value> {
     ids.into_iter().filter_map(|id| plain.cluster_network(id)).map(one).collect()
 }
 
-/// `host` or `none`.
+/// Returns the built-in network `host` or `none`.
 pub(super) fn built_in(name: &str) -> Network {
     Network { key: NetworkId::from_bits(u128::from(name == "host") + 2), created_ns: 0, ..Network::named(name) }
 }

@@ -1,4 +1,4 @@
-//! The cluster as docker's swarm: its settings, its join tokens and its unlock key.
+//! Presents the cluster as a Docker swarm, with its settings, join tokens and unlock key.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
@@ -15,9 +15,9 @@ use crate::endpoints::Access;
 use crate::engine::Engine;
 use crate::wire::{Answer, Call, Fault, reply};
 
-/// What docker calls every swarm.
+/// The name that Docker gives every swarm.
 const NAME: &str = "default";
-/// Each role, and the parameter that asks for a new token of it.
+/// Each role, with the query parameter that rotates its join token.
 const ROTATIONS: [(pb::Role, &str); 2] = [(pb::Role::WorkerNode, "rotateWorkerToken"), (pb::Role::ManagerNode, "rotateManagerToken")];
 
 pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
@@ -32,11 +32,12 @@ pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
     .await
 }
 
-/// The swarm, and its join tokens.
+/// Returns the swarm object and its join tokens.
 pub(super) async fn described(moment: &Moment) -> Result<(Value, Value), Fault> {
     let (client, cluster) = (&moment.client, &moment.cluster);
     let (worker, manager) = (token(client, pb::Role::WorkerNode, false).await?, token(client, pb::Role::ManagerNode, false).await?);
-    // The managers tell no version of the cluster. This changes with all that can change, and is too short to say anything of a token.
+    // The managers have no version number for the cluster. This hash changes with every mutable
+    // field, and is too short to reveal a token.
     let mut version = DefaultHasher::new();
     (&worker, &manager, is_locking(cluster), cluster.incarnation).hash(&mut version);
     let (pool, created) = (cluster.network.clone().unwrap_or_default(), rfc3339(Timestamp(cluster.created_ms)));
@@ -73,16 +74,17 @@ async fn token(client: &Client, role: pb::Role, rotate: bool) -> Result<String, 
     Ok(answer(client.control().get_join_token(request)).await?.token)
 }
 
-/// Reads the spec of a swarm: whether its managers lock themselves. All else is the same for every cluster.
+/// Returns the autolock setting of a swarm spec. The other settings are fixed, so different values
+/// are rejected.
 pub(super) fn autolock(spec: &Fields<'_>) -> Option<bool> {
     let orchestration = spec.at("Orchestration");
     if orchestration.given("TaskHistoryRetentionLimit").is_some_and(|limit: Value| limit != limits::TASK_HISTORY) {
-        orchestration.refuse("TaskHistoryRetentionLimit", &format!("{} tasks are kept of each slot", limits::TASK_HISTORY));
+        orchestration.refuse("TaskHistoryRetentionLimit", &format!("{} tasks are always kept per slot", limits::TASK_HISTORY));
     }
-    spec.only("Raft", &[], "the managers choose their snapshots and timers; leave it out");
-    spec.only("Dispatcher", &[], "heartbeats follow the number of nodes; leave it out");
-    spec.only("CAConfig", &[], "the authority is the cluster's own and is not rotated, and each daemon says how long certificates last");
-    spec.only("TaskDefaults", &[], "give each service its log driver");
+    spec.only("Raft", &[], "the managers choose snapshot intervals and timers automatically; omit it");
+    spec.only("Dispatcher", &[], "the heartbeat period depends on the number of nodes; omit it");
+    spec.only("CAConfig", &[], "the cluster uses its own CA, which cannot be rotated, and the certificate lifetime is a daemon setting");
+    spec.only("TaskDefaults", &[], "set the log driver on each service");
     spec.at("EncryptionConfig").given("AutoLockManagers")
 }
 
@@ -90,7 +92,7 @@ pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> Answer {
     let (version, body) = (version(&call)?, call.json().await?);
     let (client, moment) = (&engine.client, memory::now(engine).await?);
     let wanted = fields::read_all(&body, |spec| {
-        spec.only("Name", &[NAME, &moment.cluster.name], "a cluster keeps its name");
+        spec.only("Name", &[NAME, &moment.cluster.name], "a cluster cannot be renamed");
         autolock(spec)
     })?;
     if described(&moment).await?.0["Version"]["Index"] != version {
@@ -115,9 +117,9 @@ pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> Answer {
     reply::empty(StatusCode::OK)
 }
 
-/// The version of the object that an update was made from.
+/// Returns the object version that an update is based on.
 pub(super) fn version(call: &Call) -> Result<u64, Fault> {
-    call.number("version")?.ok_or_else(|| Fault::bad("invalid version '': give the Version.Index that you have seen"))
+    call.number("version")?.ok_or_else(|| Fault::bad("invalid version '': pass the object's current Version.Index"))
 }
 
 pub(super) async fn unlock_key(engine: &Arc<Engine>, _: Call) -> Answer {

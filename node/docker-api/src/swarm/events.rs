@@ -1,6 +1,7 @@
-//! The events of the cluster for any number of followers, who share one stream from the managers.
+//! Fans out cluster events from one shared manager stream to any number of subscribers.
 //!
-//! A follower holds a place and nothing else. What was before he came, or went by while he did not read, he gets from the managers' chronicle.
+//! Each subscriber only keeps a cursor. It fetches earlier events, and any that it missed by
+//! lagging, from the managers' event history.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -19,15 +20,16 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::engine::Engine;
 use crate::wire::Fault;
 
-/// What docker has events of in a swarm.
+/// The object types for which Docker has swarm events.
 const TYPES: [&str; 5] = ["service", "node", "network", "secret", "config"];
-/// Events that wait for the slowest follower.
+/// The number of events that are buffered for the slowest subscriber.
 const WAITING: usize = 1_024;
-/// How long a new follower waits for the managers. After that he is caught up when they are back.
+/// How long a new subscriber waits for the managers. After that, it catches up once they are
+/// reachable again.
 const OPENING: Duration = Duration::from_secs(3);
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// The shared stream, while somebody follows.
+/// The shared stream, which exists while there are subscribers.
 #[derive(Default)]
 pub(super) struct Hub(Mutex<Option<WeakSender<Told>>>);
 
@@ -44,9 +46,11 @@ impl From<pb::Event> for Told {
     }
 }
 
-/// Docker's JSON of what happens between two moments, in nanoseconds; nothing on a host that is no manager.
+/// Streams the events between two times (in nanoseconds since the epoch) as Docker JSON. The stream
+/// is empty on a host that is not a manager.
 pub(crate) async fn follow(engine: &Engine, since_ns: Option<u64>, until_ns: Option<u64>) -> BoxStream<'static, Arc<Value>> {
-    // Without a leader a manager tells what it has, and goes on when there is one.
+    // Without a leader, a manager sends the events that it has and continues once a leader is
+    // elected.
     let (client, now_ms) = (engine.client.showing(), now_ms());
     let Some(live) = engine.swarm.events.subscribe(&client, now_ms).await else { return stream::empty().boxed() };
     let is_behind = since_ns.is_some() || until_ns.is_some();
@@ -73,7 +77,8 @@ impl Hub {
         let mut shared = self.0.lock().await;
         if let Some(sender) = shared.as_ref().and_then(WeakSender::upgrade) {
             let follower = sender.subscribe();
-            // Alone he would be with a stream that is about to end.
+            // If there are no other subscribers, the shared stream is about to end, so open a new
+            // one.
             if sender.receiver_count() > 1 {
                 return Some(follower);
             }
@@ -99,7 +104,7 @@ fn is_no_manager(failure: &Failure) -> bool {
     Fault::from(failure.clone()).is_of_no_manager()
 }
 
-/// Until this host is no manager any more.
+/// Forwards events to the subscribers until this host is no longer a manager.
 async fn pass_on(client: &Client, mut opened: Option<Events>, since_ms: u64, followers: &broadcast::Sender<Told>) -> Option<()> {
     while opened.is_none() {
         sleep(AGAIN).await;
@@ -117,16 +122,16 @@ async fn pass_on(client: &Client, mut opened: Option<Events>, since_ms: u64, fol
 struct Follower {
     client: Client,
     live: Receiver<Told>,
-    /// His own stream, while he catches up.
+    /// The subscriber's own stream while it catches up.
     past: Option<Box<Events>>,
     is_behind: bool,
-    /// What he has not had yet.
+    /// The cursor after the last delivered event.
     since: Since,
     end: Option<Instant>,
 }
 
 impl Follower {
-    /// Maybe some events; none at the end.
+    /// Returns the next batch of events, which may be empty, or `None` at the end.
     async fn next(&mut self) -> Option<Vec<Told>> {
         let mut told = if self.is_behind { Box::pin(self.catch_up()).await? } else { self.listen().await? };
         if let Since::After(had) = self.since {

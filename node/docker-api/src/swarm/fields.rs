@@ -1,6 +1,8 @@
-//! Reads a body as docker's daemon does, where the case of a key means nothing and a zero says nothing, and notes what was read.
+//! Reads a JSON body as the Docker daemon does: keys are case-insensitive and zero values count as
+//! unset.
 //!
-//! So whoever reads knows in the end what a client said that nobody took: it is never dropped in silence.
+//! It also tracks which fields were read, so that the caller can report the others instead of
+//! silently dropping them.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -12,10 +14,10 @@ use serde_json::Value;
 
 use crate::wire::Fault;
 
-/// Most fields that a sentence names.
+/// The maximum number of fields that a message lists.
 const NAMED: usize = 12;
 
-/// An object within a body; one that is absent has no fields.
+/// An object within a body. A missing object behaves like an empty one.
 pub(super) struct Fields<'a> {
     value: &'a Value,
     path: String,
@@ -24,22 +26,22 @@ pub(super) struct Fields<'a> {
 
 #[derive(Default)]
 struct Notes {
-    /// The addresses of the values that were read.
+    /// The memory addresses of the values that were read.
     taken: BTreeSet<usize>,
     idle: Vec<String>,
     fault: Option<Fault>,
 }
 
-/// What was made of a body.
+/// The result of parsing a body.
 pub(super) struct Read<T> {
     pub(super) made: T,
-    /// Fields of docker's that are without effect here.
+    /// The known Docker fields that were set but have no effect.
     pub(super) idle: Vec<String>,
-    /// Fields that nobody asked for.
+    /// The fields that were set but never read.
     pub(super) unknown: Vec<String>,
 }
 
-/// Reads a body; fails with the first field that is wrong.
+/// Parses a body with `make`. Fails with the first field error.
 pub(super) fn read<T>(body: &Value, make: impl FnOnce(&Fields<'_>) -> T) -> Result<Read<T>, Fault> {
     let notes = RefCell::default();
     let made = make(&Fields { value: body, path: String::new(), notes: &notes });
@@ -49,19 +51,20 @@ pub(super) fn read<T>(body: &Value, make: impl FnOnce(&Fields<'_>) -> T) -> Resu
     fault.map_or(Ok(Read { made, idle, unknown }), Err)
 }
 
-/// The same for a call whose answer has no warnings: what was not read is refused.
+/// Like [`read`], but rejects unread fields. Use this for endpoints whose response cannot contain
+/// warnings.
 pub(super) fn read_all<T>(body: &Value, make: impl FnOnce(&Fields<'_>) -> T) -> Result<T, Fault> {
     let Read { made, unknown, .. } = read(body, make)?;
-    if unknown.is_empty() { Ok(made) } else { Err(Fault::refused(format!("not supported here: {}; leave it out", named(&unknown)))) }
+    if unknown.is_empty() { Ok(made) } else { Err(Fault::refused(format!("unsupported fields: {}; omit them", named(&unknown)))) }
 }
 
-/// Fields in a sentence.
+/// Formats a list of fields for a message.
 pub(super) fn named(fields: &[String]) -> String {
     let more = if fields.len() > NAMED { " and more" } else { "" };
     fields[..fields.len().min(NAMED)].join(", ") + more
 }
 
-/// Whether Go reads it as it reads a field that is absent.
+/// Returns whether Go treats the value like a missing field.
 pub(super) fn is_zero(value: &Value) -> bool {
     match value {
         Value::Null => true,
@@ -93,7 +96,7 @@ fn below(path: &str, key: &str) -> String {
 }
 
 impl<'a> Fields<'a> {
-    /// The object at a key.
+    /// Returns the object at `key`.
     pub(super) fn at(&self, key: &str) -> Fields<'a> {
         if !self.value.is_object() && self.is_there() {
             self.note(Fault::bad(format!(
@@ -104,17 +107,17 @@ impl<'a> Fields<'a> {
         let mut found = self.value.as_object().into_iter().flatten().filter(|(has, _)| has.eq_ignore_ascii_case(key));
         let value = found.next().map_or(&Value::Null, |(_, value)| value);
         if found.next().is_some() {
-            self.wrong(key, "is given twice");
+            self.wrong(key, "specified more than once");
         }
         Fields { value, path: below(&self.path, key), notes: self.notes }
     }
 
-    /// Whether it was given, be it empty.
+    /// Returns whether the object is present, even if it is empty.
     pub(super) fn is_there(&self) -> bool {
         !self.value.is_null()
     }
 
-    /// The objects of a list.
+    /// Iterates over the objects in a list field.
     pub(super) fn each(&self, key: &str) -> impl Iterator<Item = Fields<'a>> + use<'a> {
         let Fields { value, path, notes } = self.at(key);
         if !value.is_array() && !value.is_null() {
@@ -123,39 +126,41 @@ impl<'a> Fields<'a> {
         value.as_array().into_iter().flatten().enumerate().map(move |(at, value)| Fields { value, path: format!("{path}[{at}]"), notes })
     }
 
-    /// A field that was given, be it zero.
+    /// Returns a field if it is present, even if it is zero.
     pub(super) fn given<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
         let value = Some(self.at(key).value).filter(|value| !value.is_null())?;
         self.notes.borrow_mut().taken.insert(address(value));
         self.sound(key, T::deserialize(value))
     }
 
-    /// A field that says something.
+    /// Returns a field if it is present and not zero.
     pub(super) fn said<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
         if is_zero(self.at(key).value) { None } else { self.given(key) }
     }
 
-    /// A field, or its zero.
+    /// Returns a field, or its zero value.
     pub(super) fn get<T: DeserializeOwned + Default>(&self, key: &str) -> T {
         self.given(key).unwrap_or_default()
     }
 
-    /// Nanoseconds, up to the next millisecond: the managers keep no less.
+    /// Returns a duration in nanoseconds, rounded up to milliseconds, which is the precision that
+    /// the managers store.
     pub(super) fn duration(&self, key: &str) -> Option<Duration> {
         self.given(key).map(|nanoseconds: u64| Duration::from_millis(nanoseconds.div_ceil(1_000_000)))
     }
 
-    /// Texts in a syntax of their own.
+    /// Parses each string in a list field with `parse`.
     pub(super) fn parsed<T, E: Display>(&self, key: &str, parse: impl Fn(&str) -> Result<T, E>) -> Vec<T> {
         self.get::<Vec<String>>(key).iter().filter_map(|text| self.sound(key, parse(text))).collect()
     }
 
-    /// What was made of a field, unless that failed.
+    /// Returns the value of `made`, or records its error for `key`.
     pub(super) fn sound<T>(&self, key: &str, made: Result<T, impl Display>) -> Option<T> {
         made.map_err(|why| self.wrong(key, why)).ok()
     }
 
-    /// A field of docker's that is without effect here, unless it says one of the things that are so anyway.
+    /// Records a warning for a Docker field that has no effect, unless its value is in `usual` and
+    /// so matches the actual behavior.
     pub(super) fn idle<T: DeserializeOwned>(&self, key: &str, usual: &[&str]) {
         let Fields { value, path, .. } = self.at(key);
         if self.said::<T>(key).is_some() && !value.as_str().is_some_and(|word| usual.contains(&word)) {
@@ -163,19 +168,19 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Refuses a field unless it says nothing, or one of the things that are so anyway.
+    /// Rejects a field unless it is unset or its value is in `usual`.
     pub(super) fn only(&self, key: &str, usual: &[&str], instead: &str) {
         if self.said::<Value>(key).is_some_and(|value| !value.as_str().is_some_and(|word| usual.contains(&word))) {
             self.refuse(key, instead);
         }
     }
 
-    /// Docker can do what a field asks for, and we cannot.
+    /// Records an error for a field that requests an unsupported Docker feature.
     pub(super) fn refuse(&self, key: &str, instead: &str) {
-        self.note(Fault::refused(format!("{} is not supported as it is given: {instead}", below(&self.path, key))));
+        self.note(Fault::refused(format!("unsupported value for {}: {instead}", below(&self.path, key))));
     }
 
-    /// A field makes no sense.
+    /// Records an error for a field with an invalid value.
     pub(super) fn wrong(&self, key: &str, why: impl Display) {
         self.note(Fault::bad(format!("invalid {}: {:.300}", below(&self.path, key), why.to_string())));
     }

@@ -1,4 +1,5 @@
-//! The logs of a service or a task in docker's frames. A stream that breaks, as when the leader changes, goes on where it was.
+//! Streams service and task logs in Docker's multiplexed format. If the stream breaks, for example
+//! on a leader change, it resumes at the same position.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -17,9 +18,9 @@ use super::{memory, tasks};
 use crate::engine::Engine;
 use crate::wire::{Answer, Call, Fault, frame, reply};
 
-/// Most hosts and tasks that are named as missing.
+/// The maximum number of hosts and tasks that are reported as missing.
 const NOTICES: usize = 16;
-/// The stream in which docker's daemon says what went wrong.
+/// The stream ID that the Docker daemon uses for its own errors.
 const SYSTEM: u8 = 3;
 
 pub(super) async fn of_service(engine: &Arc<Engine>, call: Call) -> Answer {
@@ -37,7 +38,7 @@ pub(super) async fn of_task(engine: &Arc<Engine>, call: Call) -> Answer {
 }
 
 async fn send(client: &Client, call: Call, reference: String, style: Style) -> Answer {
-    // `all`, and whatever else is no count.
+    // `all`, or any other non-numeric value, means no limit.
     let tail = call.text("tail").parse().ok();
     let since_ms = Some(style.since_ns / 1_000_000).filter(|since| *since > 0);
     let asked = pb::LogsRequest { reference, follow: call.flag("follow"), tail, since_ms, ..Default::default() };
@@ -52,10 +53,10 @@ struct Log {
     client: Client,
     asked: pb::LogsRequest,
     begun_ms: u64,
-    /// None at the end.
+    /// `None` after the stream has ended.
     items: Option<Streaming<pb::LogsResponse>>,
     printed: Printed,
-    /// Why lines are missing.
+    /// The reasons why lines are missing.
     notices: BTreeSet<String>,
     style: Style,
 }
@@ -83,14 +84,14 @@ impl Log {
         let open = || async { answer(client.control().logs(rest.clone())).await };
         self.items = match client.again(rest.follow, open).await.map_err(Fault::from) {
             Ok(items) => Some(items),
-            // The service is gone, and its log has ended with it.
+            // The service was removed, so its log has ended.
             Err(fault) if fault.status == 404 => None,
             Err(fault) => return Err(io::Error::other(fault.message)),
         };
         Ok(())
     }
 
-    /// Docker's last word after a log that is not whole.
+    /// Returns the warning that Docker sends at the end of an incomplete log.
     fn missing(&mut self) -> Option<Bytes> {
         let why = Vec::from_iter(std::mem::take(&mut self.notices)).join(", ");
         let words = format!("warning: incomplete log stream. some logs could not be retrieved for the following reasons: {why}\n");
@@ -102,13 +103,13 @@ impl Log {
     }
 }
 
-/// Which lines, and how they look.
+/// The line selection and formatting options.
 struct Style {
     stdout: bool,
     stderr: bool,
     since_ns: u64,
     timestamps: bool,
-    /// The service, when each line is to say whose it is.
+    /// The service ID, if each line should be prefixed with its node, service and task.
     details: Option<ServiceId>,
     has_terminal: bool,
 }

@@ -1,4 +1,4 @@
-//! This host comes and goes: `swarm init`, `join`, `leave` and `unlock`, asked of its daemon.
+//! `docker swarm init`, `join`, `leave` and `unlock`, which are forwarded to this host's daemon.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -17,17 +17,17 @@ use super::{cluster, memory};
 use crate::engine::Engine;
 use crate::wire::{Answer, Call, Fault, reply};
 
-/// Docker's words, which clients look for.
+/// Docker's error messages, which clients match.
 const MEMBER: &str = "This node is already part of a swarm. Use \"docker swarm leave\" to leave this swarm and join another one.";
 const NO_MEMBER: &str = "This node is not part of a swarm";
 const MANAGER: &str = "You are attempting to leave the swarm on a node that is participating as a manager. Demote it first; the last manager \
     leaves with `--force`, which erases all state of the swarm.";
-/// The port of docker's managers. Scripts name it where they mean the usual one.
+/// Docker's manager port. Scripts use it to mean the default port.
 const DOCKER_PORT: &str = ":2377";
-/// How long a daemon that was freed may take to start as a whole, and how often it is asked.
+/// How long to wait for an unlocked daemon to finish starting, and the polling interval.
 const START: Duration = Duration::from_secs(30);
 const AGAIN: Duration = Duration::from_millis(100);
-/// How long the first node is given to be ready.
+/// How long to wait for the first node to become ready.
 const READY: Duration = Duration::from_secs(5);
 
 pub(super) async fn init(engine: &Arc<Engine>, mut call: Call) -> Answer {
@@ -40,12 +40,13 @@ pub(super) async fn init(engine: &Arc<Engine>, mut call: Call) -> Answer {
         Standing::Manager(_) | Standing::Worker(_) => return Err(unavailable(MEMBER)),
     };
     make_available(engine, &node, availability).await?;
-    // The swarm is there, whatever comes of this.
+    // The swarm exists even if this times out.
     drop(timeout(READY, ready(engine, &node)).await);
     reply::json(&json!(node))
 }
 
-/// Clients go on with the new node at once, and its version must hold then: until its agent has said all, it changes by itself.
+/// Waits until the node is ready and its version is stable. Clients update the new node
+/// immediately, and its version keeps changing until its agent has finished reporting.
 async fn ready(engine: &Engine, node: &str) -> Result<(), Fault> {
     let mut seen = None;
     loop {
@@ -60,9 +61,10 @@ async fn ready(engine: &Engine, node: &str) -> Result<(), Fault> {
 fn first(body: &Fields<'_>) -> pb::InitRequest {
     let (spec, pools) = (body.at("Spec"), body.get::<Vec<String>>("DefaultAddrPool"));
     if pools.len() > 1 {
-        body.refuse("DefaultAddrPool", "a cluster has one pool: give one that is large enough");
+        body.refuse("DefaultAddrPool", "a cluster has only one address pool; specify one that is large enough");
     }
-    // The docker command sends its own 24 with every init. It is meant where a pool is named.
+    // The Docker CLI always sends its default of 24, so that value only counts if a pool is
+    // specified too.
     let network_prefix = body.said("SubnetSize").filter(|prefix| *prefix != 24 || !pools.is_empty()).unwrap_or_default();
     pb::InitRequest {
         name: spec.said("Name").filter(|name| name != "default").unwrap_or_default(),
@@ -72,20 +74,21 @@ fn first(body: &Fields<'_>) -> pb::InitRequest {
     }
 }
 
-/// Where others are to reach this host. The daemon listens where it was told to when it started.
+/// Returns the address to advertise. The listen address cannot be changed, because it is set when
+/// the daemon starts.
 fn advertised(body: &Fields<'_>) -> String {
     let (listen, advertise) = (body.get::<String>("ListenAddr"), body.get::<String>("AdvertiseAddr"));
     let host = without_port(&listen);
     if !host.is_empty() && !host.parse().is_ok_and(|host: IpAddr| host.is_unspecified()) {
-        body.refuse("ListenAddr", "where a daemon listens is its own setting, `cluster daemon --listen-addr`; give only --advertise-addr");
+        body.refuse("ListenAddr", "the listen address is set with `cluster daemon --listen-addr`; pass only --advertise-addr");
     }
-    body.only("DataPathAddr", &[without_port(&advertise)], "the containers' traffic goes to the advertised address; leave it out");
+    body.only("DataPathAddr", &[without_port(&advertise)], "container traffic always uses the advertised address; omit it");
     advertise.strip_suffix(DOCKER_PORT).unwrap_or(&advertise).to_owned()
 }
 
 async fn recover(engine: &Engine, request: pb::InitRequest) -> Result<(), Fault> {
     if request.autolock || request.network.is_some_and(|pool| pool != pb::NetworkPool::default()) {
-        return Err(Fault::refused("a cluster that is founded anew keeps its addresses and its lock: leave these flags out"));
+        return Err(Fault::refused("--force-new-cluster keeps the cluster's address pool and autolock setting; omit those flags"));
     }
     let request = pb::RecoverRequest { confirmed: true, advertise_address: request.advertise_address, ..Default::default() };
     Ok(outcome(engine.local()?.recover(futures::stream::iter([request]))).await.map(drop)?)
@@ -95,7 +98,7 @@ async fn make_available(engine: &Engine, node: &str, availability: Option<Availa
     let Some(wanted) = availability else { return Ok(()) };
     let availability = Some(pb::Availability::from(wanted).into());
     let request = pb::UpdateNodeRequest { reference: node.to_owned(), availability, request_id: request_id(), ..Default::default() };
-    let undone = |failure| Fault::failed(format!("this node is in the swarm, but its availability is not `{}`: {failure}", wanted.word()));
+    let undone = |failure| Fault::failed(format!("this node is in the swarm, but setting its availability to `{}` failed: {failure}", wanted.word()));
     answer(engine.client.control().update_node(request)).await.map(drop).map_err(undone)
 }
 
@@ -109,7 +112,7 @@ pub(super) async fn join(engine: &Arc<Engine>, mut call: Call) -> Answer {
     }
     let availability = availability.filter(|availability| *availability != Availability::Active);
     if token.parse::<JoinToken>().map_err(Fault::bad)?.role == Role::Worker && availability.is_some() {
-        return Err(Fault::refused("a worker joins as active: leave --availability out, and use `docker node update` on a manager"));
+        return Err(Fault::refused("a worker always joins as active; omit --availability and use `docker node update` on a manager"));
     }
     let mut fault = Fault::bad("at least 1 RemoteAddr is required to join");
     for address in managers {
@@ -122,7 +125,7 @@ pub(super) async fn join(engine: &Arc<Engine>, mut call: Call) -> Answer {
     Err(fault)
 }
 
-/// The id of the new node.
+/// Joins the cluster and returns the new node's ID.
 async fn enter(engine: &Engine, request: pb::JoinRequest) -> Result<String, Fault> {
     let mut checks = outcome(engine.local()?.join(request)).await?;
     while let Some(check) = checks.message().await? {
@@ -166,7 +169,7 @@ async fn started(engine: &Engine) -> Result<(), Fault> {
             sleep(AGAIN).await;
         }
     };
-    timeout(START, wait).await.map_err(|_| unavailable("the daemon has not started since: see its log"))
+    timeout(START, wait).await.map_err(|_| unavailable("the daemon did not finish starting in time; check its log"))
 }
 
 fn unavailable(message: &str) -> Fault {

@@ -1,7 +1,8 @@
-//! Answers from memory, and never one that is out of date.
+//! A cache for swarm responses that never returns stale data.
 //!
-//! Each reader waits until the leader has said, after the reader came, how far its log is; all who wait share that one question. While the
-//! log stands still, what was answered is answered again. Nothing is watched, so nothing is paid while nobody asks.
+//! Each reader waits for a query of the leader's log position that started after the reader
+//! arrived; concurrent readers share one query. Responses are reused as long as the position is
+//! unchanged. Nothing is watched, so the cache costs nothing while there are no requests.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -22,38 +23,39 @@ use super::spec::Written;
 use crate::engine::Engine;
 use crate::wire::{Answer, Fault, reply};
 
-/// Between two questions while several readers share them. One who is alone does not wait.
+/// The delay between queries when several readers shared the last one. A single reader is not
+/// delayed.
 const PACE: Duration = Duration::from_millis(25);
-/// How long an election is waited for, and how often it is asked meanwhile.
+/// How long to wait for an election, and the retry interval during that time.
 const ELECTION: Duration = Duration::from_secs(3);
 const AGAIN: Duration = Duration::from_millis(200);
-/// After so long without a reader all is forgotten.
+/// The cache is cleared after this long without a reader.
 const IDLE: Duration = Duration::from_secs(60);
-/// Readers who share one question.
+/// The maximum number of readers that share one query.
 const READERS: usize = 4_096;
-/// Most bytes of answers, and of specs.
+/// The size limit of the response cache, and of the spec cache.
 const BYTES: usize = 32 << 20;
-/// What an entry takes beside its content.
+/// The size that is charged for an entry in addition to its content.
 const ENTRY_BYTES: usize = 256;
 
 type Reader = oneshot::Sender<Result<Arc<Moment>, Fault>>;
 type Specs = Kept<(ServiceId, Version), Option<Arc<Written>>>;
 
-/// The way to the task that asks the leader.
+/// The channel to the task that queries the leader.
 #[derive(Default)]
 pub(super) struct Memory(OnceLock<mpsc::Sender<Reader>>);
 
-/// The cluster at one place of its log. What is fetched for it may be newer, never older.
+/// The cluster at one log position. Data that is fetched for it may be newer, but never older.
 pub(super) struct Moment {
     pub(super) cluster: pb::GetClusterResponse,
     pub(super) client: Client,
     answers: Kept<String, Bytes>,
     networks: OnceCell<Vec<NetworkView>>,
-    /// They never change, so they outlive the moment.
+    /// Specs are immutable, so this cache is shared with later snapshots.
     specs: Arc<Specs>,
 }
 
-/// The cluster as it is now.
+/// Returns an up-to-date snapshot of the cluster.
 pub(super) async fn now(engine: &Engine) -> Result<Arc<Moment>, Fault> {
     let readers = engine.swarm.memory.0.get_or_init(|| {
         let (readers, waiting) = mpsc::channel(READERS);
@@ -65,7 +67,8 @@ pub(super) async fn now(engine: &Engine) -> Result<Arc<Moment>, Fault> {
     told.await.map_err(Fault::failed)?
 }
 
-/// The answer to a question, which `make` gives unless it is known. The question holds all that the answer depends on.
+/// Returns the cached response for the key `question`, or computes it with `make`. The key must
+/// include everything that the response depends on.
 pub(super) async fn answer<F>(engine: &Engine, question: String, make: impl FnOnce(Arc<Moment>) -> F) -> Answer
 where
     F: Future<Output = Result<Bytes, Fault>>,
@@ -73,19 +76,19 @@ where
     Ok(reply::whole(reply::JSON, now(engine).await?.answer(question, make).await?))
 }
 
-/// A list as JSON. Only one of its items is a tree at a time.
+/// Serializes a JSON array, with only one item in memory as a [`Value`] at a time.
 pub(super) fn list(items: impl Iterator<Item = Value>) -> Bytes {
     let mut bytes = vec![b'['];
     for (at, item) in items.enumerate() {
         bytes.extend((at > 0).then_some(b','));
-        // Memory takes all that is written.
+        // Writing to a `Vec` cannot fail.
         drop(serde_json::to_writer(&mut bytes, &item));
     }
     bytes.extend(b"]\n");
     bytes.into()
 }
 
-/// The one object that a reference means.
+/// Fetches the object that a reference identifies.
 pub(super) async fn one<N: Noun>(client: &Client, reference: &str) -> Result<N, Fault> {
     let missing = || Fault::missing(format!("{} {reference:.128} not found", N::NOUN));
     if reference.is_empty() {
@@ -131,7 +134,7 @@ async fn ask(client: &Client) -> Result<pb::GetClusterResponse, Failure> {
 
 impl Moment {
     fn after(last: Option<Arc<Self>>, cluster: pb::GetClusterResponse, client: &Client) -> Arc<Self> {
-        // After a recovery from a backup a place in the log may mean something else.
+        // After a restore from backup, the same log position can have different content.
         let last = last.filter(|last| last.cluster.id == cluster.id && last.cluster.incarnation == cluster.incarnation);
         if let Some(same) = last.as_ref().filter(|last| last.cluster == cluster) {
             return Arc::clone(same);
@@ -140,7 +143,7 @@ impl Moment {
         Arc::new(Self { cluster, client: client.clone(), answers: Kept::default(), networks: OnceCell::new(), specs })
     }
 
-    /// As [`answer`].
+    /// Like [`cached_response`], for this snapshot.
     pub(super) async fn answer<F>(self: &Arc<Self>, question: String, make: impl FnOnce(Arc<Self>) -> F) -> Result<Bytes, Fault>
     where
         F: Future<Output = Result<Bytes, Fault>>,
@@ -153,7 +156,7 @@ impl Moment {
         Ok(self.networks.get_or_try_init(|| self.client.all()).await?)
     }
 
-    /// A spec that a service has or had, while the managers keep it.
+    /// Returns a current or earlier spec of a service, if the managers still have it.
     pub(super) fn spec(&self, service: ServiceId, version: Version) -> BoxFuture<'_, Result<Option<Arc<Written>>, Fault>> {
         let fetch = move || async move {
             match one::<ServiceView>(&self.client, &format!("{service}@{}", version.0)).await {
@@ -166,7 +169,8 @@ impl Moment {
     }
 }
 
-/// Values that are made once, however many ask at the same time. When they take too much, all are forgotten.
+/// A cache that computes each value once, even with concurrent callers. It is cleared completely
+/// when it exceeds its size limit.
 struct Kept<K, V> {
     cells: Mutex<HashMap<K, Arc<OnceCell<V>>>>,
     bytes: AtomicUsize,

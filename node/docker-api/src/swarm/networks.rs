@@ -1,4 +1,5 @@
-//! The cluster's networks, which docker calls overlays. The calls about networks ask here, for they have this host's too.
+//! The cluster's networks, which Docker calls overlay networks. The network endpoints combine them
+//! with this host's local networks.
 
 use cluster_api::pb;
 use cluster_client::{NETWORK_DRIVER, NETWORK_SCOPE, NetworkView, NodeView, answer, request_id};
@@ -10,7 +11,7 @@ use super::{memory, removal};
 use crate::engine::Engine;
 use crate::wire::Fault;
 
-/// All of them; none on a host that is no manager.
+/// Returns all cluster networks, or an empty list on a host that is not a manager.
 pub(crate) async fn list(engine: &Engine) -> Result<Vec<Value>, Fault> {
     let moment = match memory::now(engine).await {
         Err(fault) if fault.is_of_no_manager() => return Ok(Vec::new()),
@@ -25,7 +26,7 @@ pub(crate) async fn list(engine: &Engine) -> Result<Vec<Value>, Fault> {
 
 fn shown(view: &NetworkView, nodes: &[NodeView]) -> Value {
     let mut network = view.inspect(nodes);
-    // Docker has something else under this key.
+    // Docker uses this key for different data.
     network.as_object_mut().and_then(|network| network.remove("Services"));
     for (key, empty) in
         [("Options", json!({})), ("Containers", json!({})), ("ConfigFrom", json!({ "Network": "" })), ("ConfigOnly", json!(false))]
@@ -35,7 +36,7 @@ fn shown(view: &NetworkView, nodes: &[NodeView]) -> Value {
     network
 }
 
-/// A network as it stands in a task.
+/// Formats a network as it appears in a task.
 pub(super) fn of_task(view: &NetworkView) -> Value {
     let (network, spec) = (&view.network, &view.network.spec);
     let addresses = json!({ "Driver": { "Name": "default" }, "Configs": [{ "Subnet": network.subnet }] });
@@ -50,24 +51,24 @@ pub(super) fn of_task(view: &NetworkView) -> Value {
     json!({ "ID": network.id.to_string(), "Spec": spec, "DriverState": { "Name": NETWORK_DRIVER }, "IPAMOptions": addresses })
 }
 
-/// Makes one of the body of `POST /networks/create`, and gives its id.
+/// Creates a network from the body of `POST /networks/create` and returns its ID.
 pub(crate) async fn create(engine: &Engine, body: &Value) -> Result<String, Fault> {
     let request = pb::CreateNetworkRequest { spec: Some((&fields::read_all(body, spec)?).into()), request_id: request_id() };
     Ok(answer(engine.client.control().create_network(request)).await?.network.unwrap_or_default().id)
 }
 
 fn spec(body: &Fields<'_>) -> NetworkSpec {
-    body.only("Driver", &[NETWORK_DRIVER], "networks of the cluster have the driver overlay");
-    body.only("Scope", &[NETWORK_SCOPE, "global"], "an overlay network spans the cluster");
-    body.only("Ingress", &[], "published ports need no network of their own here");
-    body.only("Options", &[], "overlay networks have no options here, and are not encrypted yet; leave them out");
+    body.only("Driver", &[NETWORK_DRIVER], "cluster networks use the overlay driver");
+    body.only("Scope", &[NETWORK_SCOPE, "global"], "an overlay network always spans the cluster");
+    body.only("Ingress", &[], "published ports do not need an ingress network");
+    body.only("Options", &[], "overlay networks have no options and cannot be encrypted yet; omit them");
     if body.given("EnableIPv4") == Some(false) {
-        body.refuse("EnableIPv4", "networks have IPv4 alone");
+        body.refuse("EnableIPv4", "only IPv4 networks are supported");
     }
-    // Names are always unique.
+    // Network names are always unique, so this field is ignored.
     body.get::<bool>("CheckDuplicate");
     let addresses = body.at("IPAM");
-    addresses.only("Driver", &["default"], "the managers give the addresses");
+    addresses.only("Driver", &["default"], "addresses are always allocated by the managers");
     NetworkSpec {
         name: body.get("Name"),
         labels: body.get("Labels"),
@@ -77,7 +78,7 @@ fn spec(body: &Fields<'_>) -> NetworkSpec {
     }
 }
 
-/// Removes one that no service uses.
+/// Removes a network that no service uses.
 pub(crate) async fn remove(engine: &Engine, id: &str) -> Result<(), Fault> {
     let NetworkView { network, services, .. } = memory::one(&engine.client, id).await?;
     let request = || pb::RemoveNetworkRequest { reference: network.id.to_string(), request_id: request_id() };

@@ -1,4 +1,4 @@
-//! Nodes: list, inspect, update, remove.
+//! The endpoints that list, inspect, update and remove nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::{cluster, fields, memory};
 use crate::engine::Engine;
 use crate::wire::{Answer, Call, Fault, Filters, reply};
 
-/// The label that keeps the name which docker has for a node beside its host's.
+/// The label that stores Docker's node name, which is separate from the host name.
 const NAME: &str = "cluster.docker.name";
 
 pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
@@ -26,7 +26,8 @@ pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
     .await
 }
 
-/// `label` means those of docker's engine, and hosts have none.
+/// Returns whether a node matches the filters. `label` refers to Docker engine labels, which hosts
+/// do not have.
 fn fits(view: &NodeView, filters: &Filters) -> bool {
     filters.allows("id", |id| view.node.id.to_string().starts_with(id))
         && filters.allows("name", |name| view.name().starts_with(name))

@@ -1,4 +1,6 @@
-//! Removes what tasks of removed services still have. Docker lets go of it at once, so `docker stack rm` does not wait for their end: we do.
+//! Retries the removal of objects that the tasks of removed services are still using. Docker
+//! releases such objects immediately, so `docker stack rm` does not wait for the tasks to exit, and
+//! the server has to wait instead.
 
 use std::time::{Duration, Instant};
 
@@ -8,13 +10,15 @@ use tokio::time::sleep;
 
 use crate::wire::Fault;
 
-/// Some times the usual grace of a container, and less than clients wait.
+/// Several times the default stop timeout, but less than the clients' request timeout.
 const PATIENCE: Duration = Duration::from_secs(45);
-/// For a host to give back the block of plain containers that have just ended. Others may run for ever.
+/// How long to wait for a host to release its address block lease after its standalone containers
+/// have exited. It is short because they may still be running.
 pub(super) const GIVING_BACK: Duration = Duration::from_secs(3);
 const AGAIN: Duration = Duration::from_millis(250);
 
-/// Asks until it is gone. What a service uses stays so, and is refused at once.
+/// Retries `remove` while the object is in use by exiting tasks. If a service uses it (`is_used`),
+/// fails immediately.
 pub(super) async fn when_free<T, F>(is_used: bool, remove: impl Fn() -> F) -> Result<(), Fault>
 where
     F: Future<Output = Result<T, Failure>>,
@@ -22,7 +26,7 @@ where
     within(if is_used { Duration::ZERO } else { PATIENCE }, remove).await
 }
 
-/// Asks until it is gone, or for so long.
+/// Retries `remove` for up to `patience` while the object is in use.
 pub(super) async fn within<T, F>(patience: Duration, remove: impl Fn() -> F) -> Result<(), Fault>
 where
     F: Future<Output = Result<T, Failure>>,

@@ -1,4 +1,4 @@
-//! Services as docker shows them: list and inspect.
+//! Lists and inspects services in Docker's format.
 
 pub(super) mod change;
 mod login;
@@ -67,7 +67,7 @@ fn shown(view: &ServiceView, previous: Option<&Written>, with_status: bool, with
     }
     let update = service.update.as_ref().filter(|update| is_of_last_change(update, service));
     if update.is_some_and(|update| update.state == UpdateState::Canary) {
-        // Docker has no canaries; an update that waits for a user is paused.
+        // Docker has no canary state, so report an update that is waiting for the user as paused.
         shown["UpdateStatus"]["State"] = json!(UpdateState::Paused.word());
     }
     for (key, is_shown) in [("History", false), ("ServiceStatus", with_status), ("UpdateStatus", update.is_some())] {
@@ -78,7 +78,8 @@ fn shown(view: &ServiceView, previous: Option<&Written>, with_status: bool, with
     shown
 }
 
-/// Docker forgets an update with the next change. Its command takes one that has completed for the end of its own.
+/// Returns whether an update belongs to the service's latest change. Docker clears the update
+/// status on each change, and its CLI would mistake an old completed update for its own.
 fn is_of_last_change(update: &UpdateStatus, service: &Service) -> bool {
     let scaled = service.history.last().and_then(|revision| revision.scaled.as_ref());
     let is_scaled_since = scaled.zip(update.completed).is_some_and(|(scaled, completed)| scaled.at >= completed);

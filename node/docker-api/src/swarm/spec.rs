@@ -1,7 +1,9 @@
-//! Docker's `ServiceSpec`, both ways. A client reads a whole spec, changes a part and sends all back: nothing may be lost on that way.
+//! Converts service specs to and from Docker's `ServiceSpec`. Clients read a whole spec, change
+//! part of it and send it all back, so the round trip must be lossless.
 //!
-//! What we have and docker has not stays as it is in the spec that is replaced, or is said by labels (`ours`). What docker has and we have not,
-//! or spell otherwise, is kept in a label and given back (`kept`). Whether a spec makes sense the managers judge.
+//! Settings that Docker lacks are carried over from the previous spec or set by labels
+//! (`extensions`). Docker fields that have no equivalent or a different spelling are stored in a
+//! label and returned (`passthrough`). The managers validate the resulting spec.
 
 mod container;
 mod kept;
@@ -20,7 +22,8 @@ use serde_json::{Value, json};
 use super::fields::{self, Read, named};
 use crate::wire::Fault;
 
-/// What `cluster service inspect` shows and docker has no field for, by the object that it stands in. `*` is each item of a list.
+/// The fields of `cluster service inspect` that Docker does not have, by the path of their parent
+/// object. `*` matches each item of a list.
 const NOT_DOCKERS: [(&str, &[&str]); 11] = [
     ("", &["Schedule"]),
     ("UpdateConfig", &["ProgressDeadline", "Canary"]),
@@ -35,7 +38,7 @@ const NOT_DOCKERS: [(&str, &[&str]); 11] = [
     ("TaskTemplate/ContainerSpec/Configs/*", &["Version"]),
 ];
 
-/// A spec, and docker's JSON of it with all defaults.
+/// A spec and its Docker JSON, including all defaults.
 pub(super) struct Written {
     pub(super) spec: Arc<ServiceSpec>,
     pub(super) json: Value,
@@ -46,7 +49,8 @@ impl Written {
         Self { json: kept::given_back(&spec), spec }
     }
 
-    /// Docker says how updates go only where somebody chose that, unless it is asked for defaults.
+    /// Returns the JSON. Like Docker, it omits default update and rollback settings unless
+    /// `with_defaults` is set.
     pub(super) fn shown(&self, with_defaults: bool) -> Value {
         let mut json = self.json.clone();
         for (key, config) in [("UpdateConfig", self.spec.update), ("RollbackConfig", self.spec.rollback)] {
@@ -57,13 +61,13 @@ impl Written {
         json
     }
 
-    /// About how many bytes of memory it takes.
+    /// Returns the approximate memory usage in bytes.
     pub(super) fn size(&self) -> usize {
         8 * self.json.to_string().len()
     }
 }
 
-/// The spec that a client means, as a new one or in the place of `old`, and what the client should be told.
+/// Parses a new spec, or one that replaces `old`. Also returns warnings for the client.
 pub(super) fn read(body: &Value, old: Option<&ServiceSpec>, networks: &[NetworkView]) -> Result<(ServiceSpec, Vec<String>), Fault> {
     let Read { made: mut spec, idle, unknown } = translate(body, networks)?;
     if let Some(label) = kept::label(body, &spec) {
@@ -73,23 +77,23 @@ pub(super) fn read(body: &Value, old: Option<&ServiceSpec>, networks: &[NetworkV
         ours::carry_over(old, &translate(&written(old), &[])?.made, &mut spec);
     }
     ours::obey_labels(old, &mut spec)?;
-    let warnings = [("kept, but without effect here", idle), ("not known here, and left out", unknown)];
+    let warnings = [("kept in the spec but ignored", idle), ("unknown fields were dropped", unknown)];
     Ok((spec, warnings.iter().filter(|(_, all)| !all.is_empty()).map(|(what, all)| format!("{what}: {}", named(all))).collect()))
 }
 
-/// What docker's fields say.
+/// Converts Docker's fields to a spec.
 fn translate(body: &Value, networks: &[NetworkView]) -> Result<Read<ServiceSpec>, Fault> {
     fields::read(body, |spec| service::read(spec, networks))
 }
 
-/// Docker's fields of a spec, in our spelling.
+/// Converts a spec to Docker JSON in canonical form, without passthrough values.
 fn written(spec: &ServiceSpec) -> Value {
     let mut spec = spec.clone();
     spec.labels.remove(kept::LABEL);
     ours::hide(&mut spec.task.container);
     let mut json = spec_json(&spec);
     NOT_DOCKERS.iter().for_each(|(path, keys)| strip(&mut json, path, keys));
-    // Clients reach into it without a look.
+    // Clients access this field without checking that it exists.
     let resources = &mut json["TaskTemplate"]["Resources"];
     if resources.is_null() {
         *resources = json!({});

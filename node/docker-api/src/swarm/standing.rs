@@ -1,4 +1,5 @@
-//! What this host is in a cluster, as `/_ping` and `/info` say it. They answer whatever the managers do.
+//! Reports this host's swarm state for `/_ping` and `/info`, which must respond even if the
+//! managers are unavailable.
 
 use std::time::Duration;
 
@@ -12,14 +13,15 @@ use super::{cluster, memory};
 use crate::engine::Engine;
 use crate::wire::{Fault, reply};
 
-/// How long the daemon is waited for, which says nothing while it joins or leaves; and how long the managers are.
+/// The timeouts for the daemon, which does not respond while it joins or leaves, and for the
+/// managers.
 const DAEMON: Duration = Duration::from_secs(2);
 const MANAGERS: Duration = Duration::from_secs(4);
 
-/// See the module.
+/// This host's role and state in a cluster.
 pub(super) enum Standing {
     Inactive,
-    /// The daemon starts, joins or leaves.
+    /// The daemon is starting, joining or leaving.
     Pending,
     Locked,
     Worker(pb::StatusResponse),
@@ -49,12 +51,12 @@ impl Standing {
     }
 }
 
-/// The header `Swarm` of a ping.
+/// Returns the value of the `Swarm` header in a ping response.
 pub(crate) async fn state(engine: &Engine) -> &'static str {
     Standing::of(engine).await.word()
 }
 
-/// `Swarm` of `/info`.
+/// Returns the `Swarm` section of `/info`.
 pub(crate) async fn info(engine: &Engine) -> Value {
     let standing = Standing::of(engine).await;
     let mut info = json!({
@@ -68,7 +70,7 @@ pub(crate) async fn info(engine: &Engine) -> Value {
     if let Standing::Worker(host) | Standing::Manager(host) = &standing {
         info["NodeID"] = json!(host.node_id);
         info["NodeAddr"] = json!(without_port(&host.advertise_address));
-        // A worker knows its managers by their addresses alone.
+        // A worker only has the addresses of its managers, not their IDs.
         info["RemoteManagers"] = host.manager_addresses.iter().map(|address| json!({ "NodeID": "", "Addr": address })).collect();
     }
     let more = match standing {
@@ -84,7 +86,7 @@ pub(crate) async fn info(engine: &Engine) -> Value {
     info
 }
 
-/// What only a manager can say.
+/// Returns the fields that are only available on a manager.
 async fn of_cluster(engine: &Engine) -> Result<Value, Fault> {
     let moment = memory::now(engine).await?;
     let told = moment.answer("info".to_owned(), |moment| async move {
@@ -98,7 +100,7 @@ async fn of_cluster(engine: &Engine) -> Result<Value, Fault> {
     serde_json::from_slice(&told.await?).map_err(Fault::failed)
 }
 
-/// The host of an address, with or without a port.
+/// Returns the host part of an address that may have a port.
 pub(super) fn without_port(address: &str) -> &str {
     match address.rsplit_once(':') {
         Some((host, _)) if !host.contains(':') || host.ends_with(']') => host.trim_matches(['[', ']']),

@@ -1,4 +1,4 @@
-//! Tasks: list and inspect, each with the spec that it was made from.
+//! Lists and inspects tasks, each with the spec that it was created from.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,9 +17,9 @@ use crate::engine::Engine;
 use crate::wire::{Answer, Call, Fault, Filters, reply};
 
 const FILTERS: [&str; 8] = ["id", "name", "label", "service", "node", "desired-state", "runtime", UP_TO_DATE];
-/// By this the docker command asks for the tasks that its progress is made of.
+/// The filter with which the Docker CLI requests the tasks for its progress display.
 const UP_TO_DATE: &str = "_up-to-date";
-/// Specs that are fetched at the same time.
+/// The maximum number of specs that are fetched concurrently.
 const FETCHES: usize = 16;
 
 pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
@@ -57,7 +57,7 @@ async fn listed(moment: &Moment, filters: &Filters) -> Result<Bytes, Fault> {
     Ok(memory::list(tasks.iter().map(|view| counted(around.shown(view), &view.task)).chain(forgotten)))
 }
 
-/// The docker command counts the slots of a job from 0.
+/// Adjusts a job task's slot, because the Docker CLI numbers those from 0.
 fn counted(mut shown: Value, task: &Task) -> Value {
     if task.iteration > 0 && task.slot > 0 {
         shown["Slot"] = json!(task.slot - 1);
@@ -73,7 +73,8 @@ async fn named<N: Noun>(client: &Client, references: &[String]) -> Result<Vec<N>
     Ok(found)
 }
 
-/// A task is found by the labels of its service, as the tasks of a stack are.
+/// Returns whether a task matches the filters. Label filters use the service's labels, which is how
+/// a stack's tasks are found.
 fn fits(view: &TaskView, spec: Option<&ServiceSpec>, filters: &Filters) -> bool {
     let task = &view.task;
     filters.allows("id", |id| task.id.to_string().starts_with(id))
@@ -83,7 +84,8 @@ fn fits(view: &TaskView, spec: Option<&ServiceSpec>, filters: &Filters) -> bool 
         && filters.allows_labels(spec.map_or(&BTreeMap::new(), |spec| &spec.labels))
 }
 
-/// Whether no update will replace it. Whether its node meets other constraints the managers judge: it does if it is left when they are done.
+/// Returns whether no update will replace the task. Changed constraints are evaluated by the
+/// managers: a task that remains after the update satisfies them.
 fn is_up_to_date(task: &Task, made_from: Option<&ServiceSpec>, service: &Service) -> bool {
     let (new, is_current) = (&*service.spec, task.spec_version == service.spec_version);
     let Some(old) = made_from.filter(|_| !is_current) else { return is_current };
@@ -96,7 +98,8 @@ fn is_up_to_date(task: &Task, made_from: Option<&ServiceSpec>, service: &Service
         && (placement.constraints == old.task.placement.constraints || !is_under_way)
 }
 
-/// The managers keep a count of a large job's tasks that completed, and only the last of these. The docker command counts tasks.
+/// Returns placeholders for a job's completed tasks that are no longer stored. The managers only
+/// keep a count and the most recent ones, but the Docker CLI counts task objects.
 fn forgotten(view: &ServiceView, tasks: &[TaskView]) -> impl Iterator<Item = Value> + use<> {
     let service = &view.service;
     let run = service.job.as_ref().filter(|_| matches!(service.spec.mode, ServiceMode::ReplicatedJob { .. })).map(|job| job.iteration);
@@ -119,7 +122,7 @@ pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
     .await
 }
 
-/// The one task that a reference means.
+/// Fetches the task that a reference identifies.
 pub(super) async fn one(client: &Client, reference: &str) -> Result<TaskView, Fault> {
     let missing = || Fault::missing(format!("task {reference:.128} not found"));
     match client.tasks(pb::ListTasksRequest { reference: reference.to_owned(), ..Default::default() }).await.map_err(Fault::from) {
@@ -128,7 +131,7 @@ pub(super) async fn one(client: &Client, reference: &str) -> Result<TaskView, Fa
     }
 }
 
-/// What docker has in a task, and we beside it.
+/// The specs and networks that Docker embeds in a task but the cluster stores separately.
 struct Around<'a> {
     specs: BTreeMap<(ServiceId, Version), Option<Arc<Written>>>,
     networks: &'a [NetworkView],
@@ -155,7 +158,7 @@ impl<'a> Around<'a> {
         let image_alone = || json!({ "ContainerSpec": { "Image": view.image } });
         shown["Spec"] = self.written(task).map_or_else(image_alone, |written| written.json["TaskTemplate"].clone());
         shown["Labels"] = json!({});
-        // Clients make the name themselves, and docker's has the id in it.
+        // Clients build the name themselves, and Docker's form includes the task ID.
         shown.as_object_mut().and_then(|shown| shown.remove("Name"));
         if let Some(granted) = shown.as_object_mut().and_then(|shown| shown.remove("AssignedGenericResources")) {
             shown["GenericResources"] = granted;

@@ -1,4 +1,5 @@
-//! Secrets and configs. What is in a secret is never told, and what is in a config only to who may do everything.
+//! The secret and config endpoints. A secret's data is never returned, and a config's data requires
+//! full access.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::endpoints::Access;
 use crate::engine::Engine;
 use crate::wire::{Answer, Call, Fault, Filters, reply};
 
-/// What a client says of one.
+/// The client's spec of a secret or config.
 struct Spec {
     name: String,
     labels: BTreeMap<String, String>,
@@ -27,13 +28,13 @@ struct Spec {
 
 impl Spec {
     fn read(spec: &Fields<'_>) -> Self {
-        spec.only("Driver", &[], "the managers keep secrets themselves; give the content");
+        spec.only("Driver", &[], "secret drivers are not available; pass the data, which the managers store");
         let templating = spec.at("Templating");
-        templating.only("Name", &["golang"], "the one driver of templates is golang");
+        templating.only("Name", &["golang"], "the only templating driver is golang");
         Self {
             name: spec.get("Name"),
             labels: spec.get("Labels"),
-            data: spec.said("Data").and_then(|data: String| spec.sound("Data", STANDARD.decode(data).map_err(|_| "is not base64"))),
+            data: spec.said("Data").and_then(|data: String| spec.sound("Data", STANDARD.decode(data).map_err(|_| "not valid base64"))),
             is_template: templating.said::<String>("Name").is_some(),
         }
     }
@@ -70,7 +71,7 @@ pub(super) async fn inspect<K: ValueNoun>(engine: &Arc<Engine>, call: Call) -> A
     .await
 }
 
-/// None when it has gone meanwhile.
+/// Formats a secret or config. Returns `None` if it was removed in the meantime.
 async fn shown<K: ValueNoun>(client: &Client, view: &ValueView<K>, access: Access) -> Result<Option<Value>, Fault> {
     let mut value = view.inspect();
     if K::KIND == ValueKind::Config && access == Access::Full {
@@ -91,7 +92,8 @@ pub(super) async fn create<K: ValueNoun>(engine: &Arc<Engine>, mut call: Call) -
     reply::created(&json!({ "ID": made.value.unwrap_or_default().id }))
 }
 
-/// Docker changes labels alone, and we the content alone: another one is the next version, which the services that use it get.
+/// Updates the data, which creates a new version that is rolled out to the services that use it.
+/// Docker, in contrast, only allows label changes.
 pub(super) async fn update<K: ValueNoun>(engine: &Arc<Engine>, mut call: Call) -> Answer {
     let version = cluster::version(&call)?;
     let spec = fields::read_all(&call.json().await?, Spec::read)?;
@@ -100,7 +102,7 @@ pub(super) async fn update<K: ValueNoun>(engine: &Arc<Engine>, mut call: Call) -
         return Err(Fault::out_of_sequence());
     }
     if (&spec.name, &spec.labels, spec.is_template) != (&named.name, &named.labels, values.is_template) {
-        return Err(Fault::refused(format!("a {} keeps its name, labels and templating: make another one", K::NOUN)));
+        return Err(Fault::refused(format!("the name, labels and templating of a {} cannot be changed; create a new one", K::NOUN)));
     }
     if let Some(data) = spec.data {
         let reference = named.id.to_string();

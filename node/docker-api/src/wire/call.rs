@@ -1,4 +1,4 @@
-//! One request, as an endpoint reads it.
+//! A parsed API request, with accessors for its parameters and body.
 
 use std::io;
 use std::str::FromStr;
@@ -19,21 +19,21 @@ use super::unread::Unread;
 use super::{Fault, Filters, Version};
 use crate::endpoints::Access;
 
-/// Bytes of a body of JSON. A config has up to a megabyte, and a third more in base64.
+/// The maximum size of a JSON body. A config can be one megabyte, plus a third for base64.
 const JSON_BYTES: usize = 4 << 20;
-/// How long a client may pause within such a body, and how long all of it may take.
+/// The maximum gap between chunks of a JSON body, and the timeout for the whole body.
 const JSON_PAUSE: Duration = Duration::from_millis(900);
 const JSON_TIME: Duration = Duration::from_secs(30);
 
-/// See the module.
+/// One API request.
 pub(crate) struct Call {
     pub(crate) version: Version,
-    /// What the path names: an id or a name.
+    /// The ID or name from the path.
     pub(crate) object: String,
-    /// What the caller may do.
+    /// The caller's access level.
     pub(crate) access: Access,
     pub(crate) headers: HeaderMap,
-    /// Cancelled when the client has closed its connection. One that only sends no more is not gone.
+    /// Canceled when the client closes its connection. A half-close does not cancel it.
     pub(crate) gone: CancellationToken,
     query: Vec<(String, String)>,
     body: Unread,
@@ -47,35 +47,36 @@ impl Call {
         Self { version, object: object.to_owned(), access, headers: head.headers, gone, query, body, upgrade }
     }
 
-    /// A parameter; empty when it is not there.
+    /// Returns a query parameter, or an empty string if it is missing.
     pub(crate) fn text(&self, key: &str) -> &str {
         self.query.iter().find(|(name, _)| name == key).map_or("", |(_, value)| value)
     }
 
-    /// A parameter that may be given several times.
+    /// Returns all values of a repeated query parameter.
     pub(crate) fn texts(&self, key: &str) -> Vec<String> {
         self.query.iter().filter(|(name, _)| name == key).map(|(_, value)| value.clone()).collect()
     }
 
-    /// Everything is true to docker but a few words.
+    /// Returns a boolean parameter. As in Docker, every value is true except for a few.
     pub(crate) fn flag(&self, key: &str) -> bool {
         !["", "0", "no", "false", "none"].iter().any(|no| self.text(key).trim().eq_ignore_ascii_case(no))
     }
 
-    /// A parameter that is a number, if it is there.
+    /// Returns a numeric parameter, if present.
     pub(crate) fn number<T: FromStr>(&self, key: &str) -> Result<Option<T>, Fault> {
         let given = Some(self.text(key)).filter(|text| !text.is_empty());
         given.map(|text| text.parse().map_err(|_| Fault::bad(format!("invalid value for {key}: {text:?} is not a number")))).transpose()
     }
 
-    /// A parameter that is a moment, `SECONDS[.FRACTION]`, in nanoseconds since the epoch. Zero is none.
+    /// Returns a `SECONDS[.FRACTION]` parameter in nanoseconds since the epoch. Zero is treated as
+    /// missing.
     pub(crate) fn moment(&self, key: &str) -> Result<Option<u64>, Fault> {
         let given = Some(self.text(key)).filter(|text| !text.is_empty());
         let read = |text| nanoseconds(text).ok_or_else(|| Fault::bad(format!("invalid value for {key}: {text:?} is not a time")));
         Ok(given.map(read).transpose()?.filter(|moment| *moment > 0))
     }
 
-    /// Its filters, which may have these keys.
+    /// Parses the `filters` parameter, allowing only the keys in `known`.
     pub(crate) fn filters(&self, known: &[&str]) -> Result<Filters, Fault> {
         Filters::read(self.text("filters"), known)
     }
@@ -84,13 +85,13 @@ impl Call {
         self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
     }
 
-    /// Its body, which is JSON. None at all is an empty object.
+    /// Reads the JSON body. An empty body is treated as an empty object.
     pub(crate) async fn json<T: DeserializeOwned>(&mut self) -> Result<T, Fault> {
-        let large = || Fault::bad(format!("the request has more than {} MiB of JSON", JSON_BYTES >> 20));
+        let large = || Fault::bad(format!("the JSON request body exceeds the limit of {} MiB", JSON_BYTES >> 20));
         if self.header("content-length").parse().is_ok_and(|length: usize| length > JSON_BYTES) {
             return Err(large());
         }
-        let stalled = |_| Fault::bad("the request's body stopped before its end");
+        let stalled = |_| Fault::bad("timed out reading the request body");
         let (mut pieces, mut bytes) = (self.body(), Vec::new());
         let read = async {
             while let Some(piece) = timeout(JSON_PAUSE, pieces.try_next()).await.map_err(stalled)?.map_err(Fault::bad)? {
@@ -106,18 +107,19 @@ impl Call {
         serde_json::from_slice(text).map_err(|error| Fault::bad(format!("invalid JSON: {error}")))
     }
 
-    /// Its body as it comes, of any size.
+    /// Returns the body as a stream, without a size limit.
     pub(crate) fn body(&mut self) -> BoxStream<'static, io::Result<Bytes>> {
         futures::stream::iter(self.body.0.take()).flat_map(|body| body.into_data_stream()).map_err(io::Error::other).boxed()
     }
 
-    /// The connection itself, once `reply::switching` is sent; none when the client has not asked for that.
+    /// Returns a future for the raw connection, which resolves once `reply::switching` is sent.
+    /// Returns `None` if the client did not request an upgrade.
     pub(crate) fn upgrade(&mut self) -> Option<OnUpgrade> {
         self.upgrade.take()
     }
 }
 
-/// `SECONDS[.FRACTION]` in nanoseconds.
+/// Parses `SECONDS[.FRACTION]` into nanoseconds.
 pub(crate) fn nanoseconds(text: &str) -> Option<u64> {
     let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
     let fraction: u64 = format!("{fraction:0<9.9}").parse().ok()?;

@@ -1,13 +1,14 @@
-//! The keys by which somebody leaves a terminal. The `docker` command looks for them itself; other clients leave it to the daemon.
+//! Detects the key sequence that detaches a client from a terminal. The Docker CLI detects it
+//! itself, but other clients rely on the daemon.
 
 use super::Fault;
 
 /// Ctrl-P, Ctrl-Q.
 const USUAL: &str = "ctrl-p,ctrl-q";
-/// Most keys of a sequence.
+/// The maximum length of a sequence.
 const MOST: usize = 16;
 
-/// A sequence, and how much of it has just been typed.
+/// A detach sequence and the number of its keys that have been matched so far.
 #[derive(Debug, Clone)]
 pub(crate) struct DetachKeys {
     keys: Vec<u8>,
@@ -15,7 +16,7 @@ pub(crate) struct DetachKeys {
 }
 
 impl DetachKeys {
-    /// Reads `ctrl-x,q`; nothing is the usual ones.
+    /// Parses a sequence such as `ctrl-x,q`. An empty string selects the default.
     pub(crate) fn read(text: &str) -> Result<Self, Fault> {
         let key = |word: &str| match (word.as_bytes(), word.strip_prefix("ctrl-").map(str::as_bytes)) {
             ([key], _) => Some(*key),
@@ -28,14 +29,16 @@ impl DetachKeys {
         Ok(Self { keys, typed: 0 })
     }
 
-    /// What of some input goes on, and whether the sequence is whole with it. What may be its beginning is held back.
+    /// Returns the input to forward, and whether the sequence is complete. A partial match is held
+    /// back.
     pub(super) fn pass(&mut self, input: &[u8]) -> (Vec<u8>, bool) {
         let mut passed = Vec::with_capacity(input.len());
         for byte in input {
             if self.keys.get(self.typed) == Some(byte) {
                 self.typed += 1;
             } else {
-                // The key that breaks a sequence begins none. The command counts so, and would wait for ever if we left before it.
+                // A key that breaks a match does not start a new one. The Docker CLI matches the
+                // same way, and would hang if the daemon detached first.
                 passed.extend(self.keys[..std::mem::take(&mut self.typed)].iter().chain([byte]));
             }
             if self.typed == self.keys.len() {

@@ -1,4 +1,5 @@
-//! Why a request fails: docker's status, and a sentence. Clients act on both.
+//! API errors, consisting of an HTTP status and a message. Clients depend on both matching
+//! Docker's.
 
 use cluster_api::FieldError;
 use cluster_api::status::code;
@@ -6,11 +7,11 @@ use cluster_client::{Cause, Exit, Failure};
 use cluster_standalone::PlainError;
 use http::StatusCode;
 
-/// What docker says on a host that is no manager. Clients look for these words.
+/// Docker's error on a host that is not a manager. Clients match this text.
 const NO_MANAGER: &str =
     "This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\" to connect this node to swarm and try again.";
 
-/// See the module.
+/// An error response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Fault {
     pub(crate) status: StatusCode,
@@ -18,7 +19,7 @@ pub(crate) struct Fault {
 }
 
 impl Fault {
-    /// What docker says on a manager that is locked.
+    /// Docker's error on a locked manager.
     pub(crate) const LOCKED: &str =
         "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"docker swarm unlock\" to unlock it.";
 
@@ -26,37 +27,40 @@ impl Fault {
         Self { status, message: message.to_string() }
     }
 
-    /// The request is wrong.
+    /// Returns a 400 error for an invalid request.
     pub(crate) fn bad(message: impl ToString) -> Self {
         Self::new(StatusCode::BAD_REQUEST, message)
     }
 
-    /// What it names does not exist.
+    /// Returns a 404 error for an object that does not exist.
     pub(crate) fn missing(message: impl ToString) -> Self {
         Self::new(StatusCode::NOT_FOUND, message)
     }
 
-    /// What it names is not in the state for it.
+    /// Returns a 409 error for an object that is in the wrong state.
     pub(crate) fn conflict(message: impl ToString) -> Self {
         Self::new(StatusCode::CONFLICT, message)
     }
 
-    /// Docker can do it, and we cannot. The message says what to do instead.
+    /// Returns a 501 error for an unsupported Docker feature. The message should suggest an
+    /// alternative.
     pub(crate) fn refused(message: impl ToString) -> Self {
         Self::new(StatusCode::NOT_IMPLEMENTED, message)
     }
 
-    /// What it names has changed since the caller saw it. Clients look for these words, and try again.
+    /// Returns the error for an object that changed after the caller read it. Clients match this
+    /// text and retry.
     pub(crate) fn out_of_sequence() -> Self {
         Self::conflict("update out of sequence")
     }
 
-    /// Whether this host cannot speak for a cluster, whatever the managers do.
+    /// Returns whether this host cannot serve cluster requests because it is not a manager or is
+    /// locked, regardless of the other managers.
     pub(crate) fn is_of_no_manager(&self) -> bool {
         [NO_MANAGER, Self::LOCKED].contains(&self.message.as_str())
     }
 
-    /// Something on this side failed.
+    /// Returns a 500 error for a server-side failure.
     pub(crate) fn failed(message: impl ToString) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, message)
     }
@@ -78,7 +82,7 @@ impl From<Failure> for Fault {
             _ if failure.causes.iter().any(|cause| matches!(cause, Cause::Field(_))) => StatusCode::BAD_REQUEST,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        // Fields that are wrong are named in what happened.
+        // Skip field errors that the main message already includes.
         let causes = failure.causes.iter().filter_map(|cause| match cause {
             Cause::Words(words) => Some(words.clone()),
             Cause::Field(field) => Some(field.to_string()).filter(|field| !failure.what.contains(field)),

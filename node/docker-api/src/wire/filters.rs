@@ -1,4 +1,5 @@
-//! The `filters` of a list, in both forms that clients send: `{"label":{"a=b":true}}` and `{"label":["a=b"]}`.
+//! Parses the `filters` parameter in both forms that clients send: `{"label":{"a=b":true}}` and
+//! `{"label":["a=b"]}`.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,8 @@ use serde::Deserialize;
 
 use super::Fault;
 
-/// Keys with their values. One value of each key must fit, but all of `label`.
+/// Filter keys and their values. Any one value of each key must match, except for `label`, where
+/// all must.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Filters(BTreeMap<String, Vec<String>>);
 
@@ -18,7 +20,8 @@ enum Values {
 }
 
 impl Filters {
-    /// Reads them. A key that is not among `known` is refused: a filter that is passed over would list, or prune, too much.
+    /// Parses filters. Keys that are not in `known` are rejected, because ignoring a filter would
+    /// list or prune too much.
     pub(crate) fn read(text: &str, known: &[&str]) -> Result<Self, Fault> {
         let read = if text.is_empty() { Ok(None) } else { serde_json::from_str::<Option<BTreeMap<String, Values>>>(text) };
         let read = read.map_err(|_| Fault::bad("invalid filter"))?.unwrap_or_default();
@@ -36,13 +39,13 @@ impl Filters {
         self.0.get(key).map_or(&[], Vec::as_slice)
     }
 
-    /// Whether the key is not asked for, or one of its values fits.
+    /// Returns whether the key is absent or any of its values matches.
     pub(crate) fn allows(&self, key: &str, fits: impl Fn(&str) -> bool) -> bool {
         let values = self.values(key);
         values.is_empty() || values.iter().any(|value| fits(value))
     }
 
-    /// A key that is true or false.
+    /// Returns the value of a boolean filter.
     pub(crate) fn flag(&self, key: &str) -> Result<Option<bool>, Fault> {
         match self.values(key).first().map(String::as_str) {
             None => Ok(None),
@@ -52,7 +55,8 @@ impl Filters {
         }
     }
 
-    /// The moment before which a prune takes things, in nanoseconds since the epoch: `until` is a time, or how long ago.
+    /// Returns the cutoff for a prune in nanoseconds since the epoch. `until` is a time, or a
+    /// duration before now.
     pub(crate) fn until(&self, now_ns: u64) -> Result<u64, Fault> {
         let Some(text) = self.values("until").first() else { return Ok(u64::MAX) };
         let ago = || Some(i128::from(now_ns) - text.parse::<jiff::SignedDuration>().ok()?.as_nanos());
@@ -62,12 +66,13 @@ impl Filters {
         moment.ok_or_else(|| Fault::bad(format!("invalid filter 'until={text}'")))
     }
 
-    /// Whether these labels have all of `label`, and not all of `label!`.
+    /// Returns whether the labels match all `label` filters and do not match all `label!` filters.
     pub(crate) fn allows_labels(&self, labels: &BTreeMap<String, String>) -> bool {
         self.has_all("label", labels) && (self.values("label!").is_empty() || !self.has_all("label!", labels))
     }
 
-    /// Whether labels have each value of a key: `NAME` or `NAME=VALUE`.
+    /// Returns whether the labels match every value of a key, each of which is `NAME` or
+    /// `NAME=VALUE`.
     pub(crate) fn has_all(&self, key: &str, labels: &BTreeMap<String, String>) -> bool {
         self.values(key).iter().all(|wanted| match wanted.split_once('=') {
             Some((name, value)) => labels.get(name).is_some_and(|has| has == value),

@@ -1,10 +1,11 @@
-//! The frames in which output without a terminal travels, so that one stream carries stdout and stderr.
+//! Docker's stream multiplexing format, which carries stdout and stderr on one connection when
+//! there is no terminal.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 
 use super::Version;
 
-/// Output as it is sent: framed, or as it is with a terminal.
+/// Encodes output as a frame, or leaves it unframed if there is a terminal.
 pub(crate) fn output(has_terminal: bool, is_stderr: bool, bytes: &[u8]) -> Bytes {
     let mut frame = BytesMut::with_capacity(8 + bytes.len());
     if !has_terminal {
@@ -15,7 +16,7 @@ pub(crate) fn output(has_terminal: bool, is_stderr: bool, bytes: &[u8]) -> Bytes
     frame.freeze()
 }
 
-/// The media type of such a stream.
+/// Returns the media type of an output stream.
 pub(crate) fn media_type(has_terminal: bool, version: Version) -> &'static str {
     if has_terminal || version < Version(42) { "application/vnd.docker.raw-stream" } else { "application/vnd.docker.multiplexed-stream" }
 }

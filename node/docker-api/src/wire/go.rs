@@ -1,4 +1,5 @@
-//! JSON as Go reads and writes it: keys in any case, `null` for what is empty, and a first day for times that never came.
+//! Go's JSON conventions: case-insensitive keys, `null` for empty values, and the zero time for
+//! unset timestamps.
 
 use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
@@ -6,17 +7,18 @@ use serde_json::{Error, Value};
 
 use super::Fault;
 
-/// Reads what a client has sent. A `null` is as good as nothing.
+/// Deserializes a client's JSON. A `null` field is treated as missing.
 pub(crate) fn read<T: DeserializeOwned>(value: &Value) -> Result<T, Fault> {
     T::deserialize(Loose(value)).map_err(|error| Fault::bad(format!("invalid JSON: {error}")))
 }
 
-/// A field of an object, in whichever case it is spelt; `null` when it has none.
+/// Returns a field of an object, ignoring case, or `null` if it is missing.
 pub(crate) fn field<'a>(object: &'a Value, key: &str) -> &'a Value {
     object.as_object().into_iter().flatten().find(|(has, _)| has.eq_ignore_ascii_case(key)).map_or(&Value::Null, |(_, value)| value)
 }
 
-/// A value whose keys are taken for the fields that they spell. A `HostIP` that was passed over would open a port to the world.
+/// A deserializer that matches keys to struct fields case-insensitively. Otherwise an ignored
+/// `HostIP`, for example, would publish a port on all addresses.
 struct Loose<'a>(&'a Value);
 
 impl<'a> Loose<'a> {
@@ -60,7 +62,7 @@ impl<'a> IntoDeserializer<'a, Error> for Loose<'a> {
     }
 }
 
-/// Whether a value says more than Go's zero does.
+/// Returns whether a value differs from Go's zero value.
 pub(crate) fn is_set(value: &Value) -> bool {
     match value {
         Value::Null => false,
@@ -72,7 +74,7 @@ pub(crate) fn is_set(value: &Value) -> bool {
     }
 }
 
-/// The fields of `under`, and over them those of `over` that are not `null`.
+/// Returns `under` with the non-null fields of `over` applied on top.
 pub(crate) fn overlaid(mut under: Value, over: &Value) -> Value {
     for (key, value) in over.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null()) {
         under[key] = value.clone();
@@ -80,7 +82,7 @@ pub(crate) fn overlaid(mut under: Value, over: &Value) -> Value {
     under
 }
 
-/// A moment in nanoseconds since the epoch, of which zero is never.
+/// Formats nanoseconds since the epoch. Zero becomes Go's zero time.
 pub(crate) fn time(ns: u64) -> String {
     match jiff::Timestamp::from_nanosecond(ns.into()) {
         Ok(moment) if ns > 0 => format!("{moment:.9}"),

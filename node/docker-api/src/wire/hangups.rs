@@ -1,7 +1,9 @@
-//! Tells when a client has closed both sides of his socket.
+//! Detects when a client has closed both directions of its socket.
 //!
-//! Clients close their sending side and read on, so the end of their bytes says nothing, and tokio does not tell the two apart. An epoll that is
-//! asked for no event reports hang-ups alone. One serves all clients of a socket, so each of them costs a single descriptor.
+//! Clients often half-close and keep reading, so EOF does not mean that they have disconnected, and
+//! tokio does not distinguish the two. An epoll registration without any event flags only reports
+//! hang-ups. One epoll instance serves all clients of a listener, so each client still needs only
+//! one file descriptor.
 
 use std::collections::HashMap;
 use std::io;
@@ -15,26 +17,29 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::oneshot;
 
-/// The sockets that are watched, by numbers that are never given twice.
+/// The watched sockets, keyed by IDs that are never reused.
 pub(super) struct Hangups {
     epoll: AsyncFd<OwnedFd>,
     next: AtomicU64,
     watched: Mutex<HashMap<u64, oneshot::Sender<()>>>,
 }
 
-/// Takes a number off the list when nobody waits for it. The kernel forgets a socket that is closed by itself.
+/// Removes a watch when its future is dropped. The kernel removes a closed socket from the epoll
+/// set automatically.
 struct Watch(Arc<Hangups>, u64);
 
 impl Hangups {
     pub(super) fn new() -> io::Result<Arc<Self>> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
-        // SAFETY: an `OwnedFd` stays open, and is the same file, for as long as the `AsyncFd` holds it.
-        #[expect(unsafe_code, reason = "tokio asks for this promise in general; an owned descriptor keeps it")]
+        // SAFETY: an `OwnedFd` stays open, and is the same file, for as long as the `AsyncFd` holds
+        // it.
+        #[expect(unsafe_code, reason = "tokio requires the descriptor to stay open, which `OwnedFd` guarantees")]
         let epoll = unsafe { AsyncFd::register_with_interest(epoll, Interest::READABLE) }?;
         Ok(Arc::new(Self { epoll, next: AtomicU64::default(), watched: Mutex::default() }))
     }
 
-    /// What ends when the other side of a socket is gone, as long as [`Hangups::tell`] runs.
+    /// Returns a future that completes when the peer disconnects. [`HangupWatcher::run`] must be
+    /// running.
     pub(super) fn watch(self: &Arc<Self>, socket: &dyn AsFd) -> io::Result<impl Future<Output = ()> + use<>> {
         let (watch, (tell, told)) = (Watch(Arc::clone(self), self.next.fetch_add(1, Ordering::Relaxed)), oneshot::channel());
         self.watched().insert(watch.1, tell);
@@ -42,7 +47,7 @@ impl Hangups {
         Ok(async move { drop((told.await, watch)) })
     }
 
-    /// Runs as long as tokio does.
+    /// Dispatches hang-up events until the runtime shuts down.
     pub(super) async fn tell(&self) {
         while let Ok(mut ready) = self.epoll.readable().await {
             let mut events = [MaybeUninit::uninit(); 64];

@@ -1,9 +1,13 @@
-//! Bounds the head of a request in time and size, while a connection that says nothing may stay for ever.
+//! Limits the time and size of request headers, while allowing idle connections to stay open
+//! indefinitely.
 //!
-//! hyper's own timer counts from the last answer, and ends a connection without a word. So it is given one that never runs out, and only tells
-//! when a head is awaited. A head that takes too long is ended with bytes that none can have: hyper answers 400, and closes.
+//! hyper's own header timeout starts after the previous response and closes the connection
+//! silently. It is therefore given a timer that never fires and only signals when headers are
+//! expected. If the headers take too long, invalid bytes are injected, so that hyper responds with
+//! 400 and closes the connection.
 //!
-//! Scripts write `?filters={"type":["container"]}` as it is, which Go takes and hyper does not. So the first line is escaped on its way.
+//! Scripts send `?filters={"type":["container"]}` unescaped, which Go accepts but hyper does not.
+//! The request line is therefore percent-encoded as it is read.
 
 use std::io;
 use std::pin::Pin;
@@ -16,22 +20,23 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep};
 
-/// From the first byte of a head to its last.
+/// The time limit from the first to the last byte of the headers.
 const TIME: Duration = Duration::from_millis(900);
-/// Its bytes: fewer than hyper takes of a path, for which it has another status.
+/// The size limit of the headers. It is below hyper's URI limit, which would produce a different
+/// status.
 const BYTES: usize = 63 << 10;
 const SPOILED: &[u8] = b"\0\r\n\r\n";
 
-/// What has come of the head that is awaited.
+/// The progress of the headers that are being read.
 #[derive(Default)]
 struct Head {
     bytes: usize,
-    /// None before its first byte.
+    /// The deadline, or `None` before the first byte.
     end: Option<Pin<Box<Sleep>>>,
     line: Line,
 }
 
-/// How far the first line has come.
+/// The progress of the request line.
 #[derive(Default, Clone, Copy, PartialEq, Eq)]
 enum Line {
     #[default]
@@ -40,22 +45,23 @@ enum Line {
     Whole,
 }
 
-/// The timer for hyper. It has a head while one is awaited.
+/// The timer that is passed to hyper. It contains a state while hyper is waiting for headers.
 #[derive(Clone, Default)]
 pub(super) struct Heads(Arc<Mutex<Option<Head>>>);
 
-/// hyper holds it until a head is whole.
+/// A sleep that never completes. hyper holds it until the headers are complete.
 struct Awaited(Heads);
 
-/// A connection whose heads are bounded.
+/// A connection whose request headers are limited.
 pub(super) struct Bounded<S> {
-    /// The stream, and who gets it back. None only while this is dropped.
+    /// The stream, and the channel that returns it on drop. `None` only during the drop.
     lent: Option<(S, oneshot::Sender<S>)>,
     heads: Heads,
 }
 
 impl Heads {
-    /// Bounds the heads of a stream. It comes back when it is dropped, whoever has taken it over.
+    /// Wraps a stream to limit its headers. The receiver gets the stream back when the wrapper is
+    /// dropped, even after an upgrade.
     pub(super) fn bound<S>(&self, stream: S) -> (Bounded<S>, oneshot::Receiver<S>) {
         let (back, comes) = oneshot::channel();
         (Bounded { lent: Some((stream, back)), heads: self.clone() }, comes)
@@ -94,9 +100,10 @@ impl Drop for Awaited {
 }
 
 impl Head {
-    /// Reads on. Gives how many bytes came, or none when this head will never be whole.
+    /// Reads more header bytes. Returns their number, or `None` if the headers can no longer be
+    /// completed.
     fn read(&mut self, stream: Pin<&mut impl AsyncRead>, context: &mut Context<'_>, room: &mut [u8]) -> Poll<io::Result<Option<usize>>> {
-        // An escape takes three bytes.
+        // Leave space for escaping, which turns one byte into three.
         let most = (room.len() / 3).min(BYTES.saturating_sub(self.bytes));
         if most == 0 {
             return Poll::Ready(Ok(None));

@@ -1,4 +1,5 @@
-//! A connection that carries the streams of a process: what the client sends is its input, and its output goes back in frames.
+//! Hijacked connections, which carry a process's standard streams: the client's data goes to stdin,
+//! and the output is sent back in frames.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -13,12 +14,13 @@ use tokio_util::io::{ReaderStream, StreamReader};
 
 use super::{Answer, Call, DetachKeys, Version, frame, reply};
 
-/// Bytes that are read at once.
+/// The size of each read.
 const CHUNK: usize = 64 << 10;
-/// What a process has left behind may hold its streams open. For so long in all they are listened to after its end.
+/// The total time to wait for more output after a process exits, because its children may keep the
+/// streams open.
 const AFTERMATH: Duration = Duration::from_secs(1);
 
-/// Which streams a client wants.
+/// The streams that a client attaches to.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Wanted {
     pub(crate) has_terminal: bool,
@@ -27,14 +29,15 @@ pub(crate) struct Wanted {
     pub(crate) errors: bool,
 }
 
-/// The client's side.
+/// The connection to an attached client.
 pub(crate) struct Line {
     input: Box<dyn AsyncRead + Send + Unpin>,
     output: Box<dyn AsyncWrite + Send + Unpin>,
     wanted: Wanted,
 }
 
-/// Answers with the head at once, and gives `work` the connection. That is dropped when the client is gone.
+/// Sends the response headers immediately and runs `work` with the connection. `work` is canceled
+/// when the client disconnects.
 pub(crate) fn take<F>(call: &mut Call, wanted: Wanted, work: impl FnOnce(Line) -> F + Send + 'static) -> Answer
 where
     F: Future<Output = ()> + Send + 'static,
@@ -55,13 +58,14 @@ where
 }
 
 impl Line {
-    /// Sends output; false when the client is gone.
+    /// Sends output. Returns false if the client has disconnected.
     pub(crate) async fn say(&mut self, is_stderr: bool, bytes: &[u8]) -> bool {
         say(&mut self.output, self.wanted, is_stderr, bytes).await
     }
 
-    /// Connects a process until it has ended and all its output is sent, and gives how it ended. None when the client went first,
-    /// or left a terminal by his keys. With `detaches`, the end of his input is that too.
+    /// Forwards a process's streams until it has exited and all its output is sent, and returns its
+    /// exit code. Returns `None` if the client disconnects first or types the detach keys. With
+    /// `detaches`, the end of the client's input also detaches.
     pub(crate) async fn join(&mut self, execution: Execution, keys: DetachKeys, detaches: bool) -> Option<Result<i32, String>> {
         let (Execution { input, output, errors, ended, .. }, Self { input: typed, output: shown, wanted }) = (execution, self);
         let wanted = *wanted;
@@ -99,7 +103,8 @@ impl Line {
         }
     }
 
-    /// Ends the output. A socket that is closed with input still in it would reach the client as an error.
+    /// Closes the output and drains the input, because closing a socket with unread data would
+    /// reach the client as an error.
     pub(crate) async fn close(mut self) {
         if self.output.shutdown().await.is_ok() {
             drop(timeout(AFTERMATH, tokio::io::copy(&mut self.input, &mut tokio::io::sink())).await);
@@ -107,13 +112,13 @@ impl Line {
     }
 }
 
-/// How a client's input has ended.
+/// The reason why input forwarding ended.
 #[derive(PartialEq, Eq)]
 enum Fed {
     All,
-    /// He has typed his keys.
+    /// The client typed the detach keys.
     Left,
-    /// The process takes no more.
+    /// The process no longer accepts input.
     Refused,
 }
 
@@ -136,7 +141,8 @@ async fn say(to: &mut (impl AsyncWrite + Unpin), wanted: Wanted, is_stderr: bool
     !is_wanted || to.write_all(&frame::output(wanted.has_terminal, is_stderr, bytes)).await.is_ok() && to.flush().await.is_ok()
 }
 
-/// A terminal ends with an error.
+/// Streams output chunks. Read errors are ignored, because a terminal signals its end with an
+/// error.
 fn pieces(from: impl AsyncRead, is_stderr: bool) -> impl Stream<Item = (bool, Bytes)> {
     ReaderStream::with_capacity(from, CHUNK).filter_map(move |piece| std::future::ready(piece.ok().map(|bytes| (is_stderr, bytes))))
 }

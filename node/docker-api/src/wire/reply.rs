@@ -1,4 +1,5 @@
-//! The forms of an answer. The head of a stream is sent at once: clients wait for it before they do the next thing.
+//! Response builders. The headers of a streaming response are sent immediately, because clients
+//! wait for them before their next request.
 
 use std::io;
 
@@ -17,48 +18,48 @@ pub(crate) const JSON: &str = "application/json";
 
 pub(crate) type Reply = Response<UnsyncBoxBody<Bytes, io::Error>>;
 
-/// What an endpoint gives.
+/// The result of an endpoint.
 pub(crate) type Answer = Result<Reply, Fault>;
 
-/// A status alone.
+/// Returns a response with a status and no body.
 pub(crate) fn empty(status: StatusCode) -> Answer {
     let mut reply = Reply::default();
     *reply.status_mut() = status;
     Ok(reply)
 }
 
-/// 204.
+/// Returns 204 No Content.
 pub(crate) fn done() -> Answer {
     empty(StatusCode::NO_CONTENT)
 }
 
-/// 200 with JSON.
+/// Returns 200 with a JSON body.
 pub(crate) fn json(value: &Value) -> Answer {
     Ok(with(StatusCode::OK, value))
 }
 
-/// 201 with JSON.
+/// Returns 201 with a JSON body.
 pub(crate) fn created(value: &Value) -> Answer {
     Ok(with(StatusCode::CREATED, value))
 }
 
-/// 200 with a body that is whole.
+/// Returns 200 with a complete body.
 pub(crate) fn whole(media_type: &'static str, body: Bytes) -> Reply {
     typed(media_type, Response::new(Full::new(body).map_err(|never| match never {}).boxed_unsync()))
 }
 
-/// 200 with a body that is made as it is read. It is dropped when the client is gone. An error cuts the connection, so that nobody takes a
-/// part for the whole.
+/// Returns 200 with a streaming body, which is dropped when the client disconnects. A stream error
+/// aborts the connection, so that the client does not mistake a partial body for a complete one.
 pub(crate) fn stream(media_type: &'static str, body: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> Answer {
     Ok(typed(media_type, Response::new(StreamBody::new(body.map(|piece| piece.map(Frame::data))).boxed_unsync())))
 }
 
-/// 200 with one JSON object after another.
+/// Returns 200 with a stream of newline-delimited JSON objects.
 pub(crate) fn objects(values: impl Stream<Item = Value> + Send + 'static) -> Answer {
     stream(JSON, values.map(|value| Ok(line(&value))))
 }
 
-/// 101: from here on the connection speaks another protocol.
+/// Returns 101 Switching Protocols.
 pub(crate) fn switching(protocol: &'static str, media_type: &'static str) -> Answer {
     let mut reply = typed(media_type, empty(StatusCode::SWITCHING_PROTOCOLS)?);
     reply.headers_mut().insert(CONNECTION, HeaderValue::from_static("Upgrade"));
@@ -70,7 +71,7 @@ pub(super) fn fault(fault: &Fault) -> Reply {
     with(fault.status, &json!({ "message": fault.message }))
 }
 
-/// JSON as docker ends it.
+/// Serializes JSON with a trailing newline, as Docker does.
 pub(crate) fn line(value: &Value) -> Bytes {
     let mut bytes = serde_json::to_vec(value).unwrap_or_default();
     bytes.push(b'\n');

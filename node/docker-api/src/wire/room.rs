@@ -1,5 +1,6 @@
-//! How much of a daemon those get who may only read: so many connections, and so many answers in the making. Each reader has a share of his
-//! own, so that one container is in the way of neither another nor the operator. Who may do everything is not bounded.
+//! Limits the connections and concurrent requests of read-only clients ("readers"). Each reader has
+//! its own quota, so that one container cannot starve another or the operator. Clients with full
+//! access are not limited.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -12,30 +13,33 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::endpoints::Access;
 
-/// Connections of one reader: a collector of logs has one for each container of its host.
+/// The maximum number of connections of one reader. A log collector needs one for each container on
+/// its host.
 pub(super) const EACH: usize = 128;
-/// Those of all readers.
+/// The maximum number of connections of all readers together.
 pub(super) const ALL: usize = 512;
-/// Answers that are made for one reader at a time.
+/// The maximum number of requests that are processed concurrently for one reader.
 const TURNS: usize = 2;
-/// An answer that takes longer waits for something, and the next one is begun.
+/// A request that takes longer than this is assumed to be waiting, and releases its slot for the
+/// next one.
 const TURN: Duration = Duration::from_millis(200);
-/// A turn rests so many times as long as its answer took: a reader gets half a processor, however fast he asks.
+/// After a request, its slot stays blocked for this multiple of the request's duration. This limits
+/// a reader to half a CPU at any request rate.
 const REST: u32 = 3;
 
-/// The readers of one socket or port.
+/// The limits for the readers of one socket or port.
 pub struct Room {
     seats: Arc<Semaphore>,
     readers: Mutex<HashMap<String, Weak<Reader>>>,
 }
 
-/// The share of one of them.
+/// The quota of one reader.
 struct Reader {
     seats: Arc<Semaphore>,
     turns: Arc<Semaphore>,
 }
 
-/// The place of one connection.
+/// A permit for one connection.
 pub struct Seat {
     pub(super) access: Access,
     reader: Option<(Arc<Reader>, [OwnedSemaphorePermit; 2])>,
@@ -48,7 +52,8 @@ impl Default for Room {
 }
 
 impl Room {
-    /// A place for one more connection of somebody; none when he, or all, have too many.
+    /// Acquires a permit for a new connection from the client that `who` identifies. Returns `None`
+    /// if that client or all readers together are at their limit.
     pub fn enter(&self, access: Access, who: impl FnOnce() -> String) -> Option<Seat> {
         if access == Access::Full {
             return Some(Seat { access, reader: None });
@@ -65,7 +70,7 @@ impl Room {
 }
 
 impl Seat {
-    /// Makes an answer when it is this caller's turn.
+    /// Runs a request handler once the caller has a free slot.
     pub(super) async fn in_turn<T>(&self, answer: impl Future<Output = T>) -> T {
         let Some((reader, _)) = &self.reader else { return answer.await };
         let (turn, begun, mut answer) = (Arc::clone(&reader.turns).acquire_owned().await, Instant::now(), pin!(answer));
@@ -73,7 +78,7 @@ impl Seat {
             drop(turn);
             return answer.await;
         };
-        // He is remembered meanwhile: he gets no new turns by connecting again.
+        // Keep the quota alive during the cooldown, so that reconnecting does not reset it.
         let held = (turn, Arc::clone(reader));
         tokio::spawn(sleep(begun.elapsed() * REST).map(|()| drop(held)));
         made

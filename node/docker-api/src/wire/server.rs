@@ -1,4 +1,5 @@
-//! Takes connections, and leads each request to its endpoint if the caller may ask it.
+//! Accepts connections, checks the caller's access level and dispatches each request to its
+//! endpoint.
 
 use std::convert::Infallible;
 use std::io::{self, Write as _};
@@ -26,17 +27,17 @@ use super::{Call, Fault, Version};
 use crate::endpoints::{self, Access};
 use crate::engine::Engine;
 
-/// Bytes that are read at once, and that wait for a slow reader.
+/// The size of a connection's read and write buffers.
 const BUFFER: usize = 128 << 10;
-/// How long a client is heard out whose connection has ended.
+/// How long to drain a client's input after its connection has ended.
 const LINGER: Duration = Duration::from_secs(1);
-/// Before it is tried again to take a connection: the process may be out of descriptors.
+/// The delay after a failed accept, which may mean that the process is out of file descriptors.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// What answers everybody who comes to a socket, for ever.
+/// Returns a future that serves the API on a socket forever.
 ///
 /// # Errors
-/// When the process is out of descriptors.
+/// Fails if the process is out of file descriptors.
 pub fn serve(engine: Arc<Engine>, listener: UnixListener, access: Access) -> io::Result<impl Future<Output = ()>> {
     let hangups = Hangups::new()?;
     Ok(async move { tokio::join!(hangups.tell(), accept(&engine, &listener, access, &hangups)).0 })
@@ -46,7 +47,7 @@ async fn accept(engine: &Arc<Engine>, listener: &UnixListener, access: Access, h
     let room = Room::default();
     loop {
         if let Err(error) = listener.accept().await.and_then(|(stream, _)| take(engine, stream, access, &room, hangups)) {
-            tracing::warn!(%error, "a client of docker's API could not be taken");
+            tracing::warn!(%error, "failed to accept a Docker API connection");
             tokio::time::sleep(PAUSE).await;
         }
     }
@@ -54,8 +55,8 @@ async fn accept(engine: &Arc<Engine>, listener: &UnixListener, access: Access, h
 
 fn take(engine: &Arc<Engine>, stream: UnixStream, access: Access, room: &Room, hangups: &Arc<Hangups>) -> io::Result<()> {
     let Some(seat) = room.enter(access, || container(&stream).unwrap_or_default()) else {
-        let message = format!("too many connections: a container may have {EACH}, and all of a host {ALL}; close some");
-        // A new socket has room for it, and nobody is waited for.
+        let message = format!("too many connections: the limit is {EACH} per container and {ALL} per host; close some and try again");
+        // The response fits in a new socket's buffer, so this write does not block.
         drop(stream.into_std()?.write(&refusal(StatusCode::TOO_MANY_REQUESTS, &message)));
         return Ok(());
     };
@@ -64,13 +65,14 @@ fn take(engine: &Arc<Engine>, stream: UnixStream, access: Access, room: &Room, h
     Ok(())
 }
 
-/// Tells the container of a client from others. Those whose process has ended already count as one.
+/// Identifies a client's container by its mount namespace. All clients whose process has already
+/// exited count as one.
 fn container(stream: &UnixStream) -> Option<String> {
     let process = stream.peer_cred().ok()?.pid()?;
     Some(std::fs::read_link(format!("/proc/{process}/ns/mnt")).ok()?.display().to_string())
 }
 
-/// All that is said to a client who is not served.
+/// Returns a complete HTTP error response for a client that is rejected before its request is read.
 #[must_use]
 pub fn refusal(status: StatusCode, message: &str) -> Vec<u8> {
     let body = reply::line(&json!({ "message": message }));
@@ -78,7 +80,7 @@ pub fn refusal(status: StatusCode, message: &str) -> Vec<u8> {
     [head.as_bytes(), &body].concat()
 }
 
-/// Answers one client. `hung_up` ends when it is gone.
+/// Serves one connection. `hung_up` completes when the client disconnects.
 pub async fn serve_connection<S>(engine: Arc<Engine>, stream: S, seat: Seat, hung_up: impl Future<Output = ()>)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -86,7 +88,8 @@ where
     converse(stream, hung_up, |request, gone| seat.in_turn(answer(Arc::clone(&engine), request, seat.access, gone))).await;
 }
 
-/// The same with anything that answers. That is given what is cancelled when the client is gone.
+/// Serves one connection with any handler. The handler receives a token that is canceled when the
+/// client disconnects.
 async fn converse<S, F>(stream: S, hung_up: impl Future<Output = ()>, answer: impl Fn(Request<Unread>, CancellationToken) -> F)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -102,7 +105,7 @@ where
         .title_case_headers(true)
         .max_buf_size(BUFFER)
         .serve_connection(TokioIo::new(stream), service);
-    // A connection that was taken over lives on elsewhere, and is watched from here until it is dropped.
+    // A hijacked connection continues in another task. Keep watching it here until it is dropped.
     let served = async {
         drop(connection.with_upgrades().await);
         if let Ok(stream) = dropped.await {
@@ -117,7 +120,8 @@ where
     }
 }
 
-/// A client who still sends would meet an error, and never read why he was refused.
+/// Shuts down the connection and drains its input. Otherwise a client that is still sending would
+/// get a write error and never read the response.
 async fn close(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<u64> {
     stream.shutdown().await?;
     tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
@@ -137,14 +141,14 @@ async fn answer(engine: Arc<Engine>, request: Request<Unread>, access: Access, g
     let (version, path) = Version::split(&path)?;
     let (endpoint, object) = endpoints::find(method.as_str(), path).ok_or_else(|| Fault::missing("page not found"))?;
     if access < endpoint.needs {
-        let message = format!("this caller may only read, and {method} {path} is more: it needs `--docker-access full`");
+        let message = format!("this client has read-only access, but {method} {path} requires `--docker-access full`");
         return Err(Fault::new(StatusCode::FORBIDDEN, message));
     }
     let answer = (endpoint.answer)(engine, Call::new(request.into_parts(), version, object, access, gone));
     if endpoint.needs == Access::Read || method == Method::GET || method == Method::HEAD {
         return answer.await;
     }
-    // A task of its own: a client that goes away leaves nothing half done.
+    // Run the handler in its own task, so that a client disconnect cannot leave a change half done.
     tokio::spawn(answer).await.map_err(Fault::failed)?
 }
 

@@ -1,5 +1,5 @@
-//! The body of a request until an endpoint takes it. One that none takes is heard out: an answer may be ready before the client has sent it, and
-//! hyper would close a connection that he is about to use again.
+//! Drains a request body that no endpoint reads. A response can be ready before the client has sent
+//! its body, and hyper would then close a connection that the client is about to reuse.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 use tokio::time::timeout;
 
-/// For how long. Nothing of it is kept.
+/// How long to read and discard an unused body.
 const TIME: Duration = Duration::from_millis(900);
 
-/// See the module.
+/// A request body that is drained when dropped, unless an endpoint has taken it.
 pub(super) struct Unread(pub(super) Option<Incoming>);
 
 impl From<Incoming> for Unread {

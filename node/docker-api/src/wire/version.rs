@@ -1,24 +1,26 @@
-//! The version of the API that a request names at the front of its path.
+//! Parses the API version prefix of a request path.
 
 use std::fmt;
 
 use super::Fault;
 
-/// The number behind `1.`.
+/// An API version, represented by the minor number after `1.`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Version(pub(crate) u32);
 
 impl Version {
-    /// What is advertised, and meant by a path without one.
+    /// The advertised version, which also applies to paths without a version.
     pub(crate) const OWN: Self = Self(50);
-    /// The oldest one whose differences are known here.
+    /// The oldest version whose differences are implemented.
     pub(crate) const OLDEST: Self = Self(40);
-    /// Programs with a fixed old version, such as Traefik 2, ask for nothing that has changed since: they are answered as the oldest.
+    /// The oldest accepted version. Clients with a fixed old version, such as Traefik 2, use
+    /// nothing that has changed since, so they are treated like [`Self::OLDEST`].
     const LEAST: Self = Self(24);
-    /// The newest version that a client may send without negotiating. It gets the fields that replace older ones, and the older ones too.
+    /// The newest version that a client may send without negotiating. Such clients get both the
+    /// newer fields and the older ones that they replace.
     const MOST: Self = Self(56);
 
-    /// The version of a path, and the path without it.
+    /// Splits a path into its version and the remainder.
     pub(crate) fn split(path: &str) -> Result<(Self, &str), Fault> {
         let is_number = |text: &&str| text.contains('.') && text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
         let Some(text) = path.strip_prefix("/v").and_then(|rest| rest.split('/').next()).filter(is_number) else {

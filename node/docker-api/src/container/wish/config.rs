@@ -1,4 +1,5 @@
-//! Docker's `Config`: what a container runs. The image's own is merged in when it is made, so that `inspect` shows all of it.
+//! Docker's `Config`, which describes what a container runs. The image's configuration is merged in
+//! at creation, so that `inspect` shows the effective values.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use serde_json::{Map, Value, json};
 use crate::container::verbs::{grace, signal};
 use crate::wire::{Fault, go};
 
-/// A command line. Clients may send one word in the place of a list.
+/// A command line. Clients may send a single string instead of a list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(from = "OneOrMore")]
 pub(crate) struct Words(pub(crate) Vec<String>);
@@ -31,7 +32,7 @@ impl From<OneOrMore> for Words {
     }
 }
 
-/// See the module.
+/// The `Config` fields of a create request.
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Config {
@@ -65,7 +66,7 @@ pub(super) struct Config {
 }
 
 impl Config {
-    /// With the image's settings where it has none.
+    /// Fills unset fields from the image's configuration.
     pub(super) fn over(mut self, image: &ImageConfig) -> Result<Self, Fault> {
         let name = |pair: &String| pair.split('=').next().map(str::to_owned);
         let inherited: Vec<String> = image.env.iter().filter(|pair| self.env.iter().all(|own| name(own) != name(pair))).cloned().collect();
@@ -87,7 +88,8 @@ impl Config {
         self.command_over(image)
     }
 
-    /// An entrypoint of one's own drops the image's arguments too; `[""]` is none at all.
+    /// Merges the entrypoint and command. Overriding the entrypoint also discards the image's
+    /// command, and `[""]` clears the entrypoint.
     fn command_over(mut self, image: &ImageConfig) -> Result<Self, Fault> {
         let given = |words: Vec<String>| Some(Words(words)).filter(|words| !words.0.is_empty());
         let cmd = self.cmd.and_then(|cmd| given(cmd.0));
@@ -100,7 +102,7 @@ impl Config {
         if self.entrypoint.is_none() && self.cmd.is_none() { Err(Fault::bad("no command specified")) } else { Ok(self) }
     }
 
-    /// What the runtime is told, of the image with this digest.
+    /// Returns the runtime spec for the image with this digest.
     pub(super) fn spec(&self, digest: &str) -> Result<ContainerSpec, Fault> {
         self.check()?;
         let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
@@ -141,7 +143,8 @@ impl Config {
     }
 }
 
-/// Field by field. Without any check there is none: Traefik passes over a container with an empty one.
+/// Merges the health checks field by field. Returns `None` if no field is set, because Traefik
+/// ignores containers with an empty health check.
 fn health(own: Option<Value>, image: Option<&Value>) -> Option<Value> {
     let fields = image.into_iter().chain(&own).filter_map(Value::as_object).flatten();
     let merged: Map<String, Value> =

@@ -1,4 +1,4 @@
-//! Docker's `HostConfig`: what a container has of its host.
+//! Docker's `HostConfig`, which describes a container's access to its host.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -13,14 +13,15 @@ use super::mounts::GivenMount;
 use super::ports::Binding;
 use crate::wire::{Fault, go};
 
-/// Without these a container would be less confined than it was asked to be, or lack what it needs: each with what to do instead.
+/// Options that are rejected, each with an explanation. Ignoring them would leave a container less
+/// confined than requested, or without something it needs.
 const REFUSED: [(&str, &str); 3] = [
-    ("CgroupParent", "containers are in the daemon's own control group"),
-    ("StorageOpt", "what a container writes has no limit of its own: give it a volume on a disk of that size"),
-    ("VolumeDriver", "there are no plugins: the driver `local` mounts NFS and CIFS with `--opt`"),
+    ("CgroupParent", "containers always run in the daemon's cgroup"),
+    ("StorageOpt", "the size of the writable layer cannot be limited; use a volume on a disk of that size"),
+    ("VolumeDriver", "volume plugins are not available; the `local` driver can mount NFS and CIFS with `--opt`"),
 ];
 
-/// These only tune it.
+/// Tuning options that are ignored with a warning.
 const UNHEEDED: [&str; 13] = [
     "BlkioWeight",
     "BlkioWeightDevice",
@@ -37,7 +38,7 @@ const UNHEEDED: [&str; 13] = [
     "MaskedPaths",
 ];
 
-/// Settings that are words: those that can be had.
+/// The supported values of enumerated options.
 const WORDS: [(&str, &[&str]); 7] = [
     ("Runtime", &["", "runc", "cluster"]),
     ("Isolation", &["", "default"]),
@@ -48,7 +49,7 @@ const WORDS: [(&str, &[&str]); 7] = [
     ("CgroupnsMode", &["", "host", "private"]),
 ];
 
-/// See the module.
+/// The `HostConfig` fields of a create request, except resource limits.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(in crate::container) struct Host {
@@ -69,7 +70,7 @@ pub(in crate::container) struct Host {
     cap_drop: Vec<String>,
     group_add: Vec<String>,
     security_opt: Vec<String>,
-    /// An empty list asks for none, which is more than no list does.
+    /// An empty list disables the read-only paths, whereas a missing list keeps the defaults.
     readonly_paths: Option<Vec<String>>,
     devices: Vec<Device>,
     device_cgroup_rules: Vec<String>,
@@ -120,18 +121,18 @@ struct GivenUlimit {
     hard: i64,
 }
 
-/// Warnings for what has no effect.
+/// Rejects unsupported options, and returns warnings for ignored ones.
 pub(in crate::container) fn unheeded(given: &Value) -> Result<Vec<String>, Fault> {
     let given = |key| go::field(given, key);
     if let Some((key, why)) = REFUSED.iter().find(|(key, _)| go::is_set(given(key)) && given(key) != "local") {
-        return Err(Fault::refused(format!("HostConfig.{key} cannot be had: {why}")));
+        return Err(Fault::refused(format!("HostConfig.{key} is not supported: {why}")));
     }
     if let Some((key, words)) = WORDS.iter().find(|(key, words)| given(key).as_str().is_some_and(|word| !words.contains(&word))) {
-        return Err(Fault::bad(format!("HostConfig.{key} cannot be {}: leave it out, or say {}", given(key), words[1..].join(" or "))));
+        return Err(Fault::bad(format!("HostConfig.{key} cannot be {}: omit it, or use {}", given(key), words[1..].join(" or "))));
     }
     let swappiness = Some("MemorySwappiness").filter(|key| given(key).as_i64().is_some_and(|value| value >= 0));
     let keys = UNHEEDED.into_iter().filter(|key| go::is_set(given(key))).chain(swappiness);
-    Ok(keys.map(|key| format!("HostConfig.{key} has no effect here.")).collect())
+    Ok(keys.map(|key| format!("HostConfig.{key} is not supported and was ignored.")).collect())
 }
 
 impl Host {
@@ -157,9 +158,9 @@ impl Host {
                 Some(SecurityOption::Guard(guard, false)) => _ = spec.isolation.without.insert(guard),
                 Some(SecurityOption::Guard(_, true) | SecurityOption::Usual) => {}
                 Some(SecurityOption::Missing) => {
-                    warnings.push(format!("{option} has no effect: neither AppArmor nor SELinux hold containers here."))
+                    warnings.push(format!("{option} was ignored: AppArmor and SELinux are not supported."))
                 }
-                None => return Err(Fault::bad(format!("invalid --security-opt {option:.40}: seccomp is `builtin` or `unconfined` here"))),
+                None => return Err(Fault::bad(format!("invalid --security-opt {option:.40}: the supported seccomp profiles are `builtin` and `unconfined`"))),
             }
         }
         Ok(())
@@ -197,7 +198,7 @@ impl Host {
         let mut devices: Vec<DeviceMount> = self.devices.iter().map(Device::mount).collect();
         for request in &self.device_requests {
             if request.driver != "cdi" {
-                return Err(Fault::failed("could not select device driver: name a GPU as CDI does, such as --device nvidia.com/gpu=all"));
+                return Err(Fault::failed("could not select device driver: specify GPUs by CDI name, such as --device nvidia.com/gpu=all"));
             }
             devices.extend(request.device_ids.iter().map(|name| DeviceMount {
                 source: name.clone(),
@@ -231,21 +232,21 @@ impl LogConfig {
         let word = if self.r#type.is_empty() { LogDriver::JsonFile.word() } else { &self.r#type };
         let unknown = || {
             Fault::bad(format!(
-                "logger: no log driver named '{word}' is registered: say one of {}",
+                "logger: no log driver named '{word}' is registered: use one of {}",
                 LogDriver::ALL.map(LogDriver::word).join(", ")
             ))
         };
         let driver = LogDriver::named(word).ok_or_else(unknown)?;
         let (options, others): (BTreeMap<_, _>, BTreeMap<_, _>) =
             self.config.clone().into_iter().partition(|(option, _)| driver.knows(option));
-        warnings.extend(others.keys().map(|option| format!("The log option {option} has no effect here.")));
+        warnings.extend(others.keys().map(|option| format!("The log option {option} is not supported and was ignored.")));
         let logging = Logging { driver, options };
         logging.receiver().map_err(Fault::bad)?;
         Ok(logging)
     }
 }
 
-/// `NAME:ADDRESS`, which may be written with `=`.
+/// Parses `NAME:ADDRESS` or `NAME=ADDRESS`.
 fn host_line(line: &str) -> Result<String, Fault> {
     let parts = line.split_once(['=', ':']).map(|(name, address)| (name, address.trim_matches(['[', ']'])));
     let parts = parts.filter(|(_, address)| *address == HOST_GATEWAY || address.parse::<IpAddr>().is_ok());

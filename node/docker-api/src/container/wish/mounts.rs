@@ -1,4 +1,5 @@
-//! The mounts of a container, which docker takes in four forms: `Binds`, `Mounts`, `Tmpfs` and `Volumes`. A volume without a name gets one when it is made.
+//! Parses a container's mounts, which Docker accepts in four forms: `Binds`, `Mounts`, `Tmpfs` and
+//! `Volumes`. Anonymous volumes get their names when they are created.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,9 +12,10 @@ use serde::Deserialize;
 use super::Host;
 use crate::wire::Fault;
 
-/// Modes of a bind that ask for what is so anyway, or for labels of SELinux, which holds no container here.
+/// Bind modes that either match the default behavior or request SELinux labels, which are not used.
 const USUAL: [&str; 9] = ["", "rw", "z", "Z", "private", "rprivate", "consistent", "cached", "delegated"];
-/// Modes that get a warning. Monitors ask for them, and do their work without.
+/// Propagation modes that are ignored with a warning. Monitoring agents request them but work
+/// without them.
 const FOLLOWING: [&str; 2] = ["slave", "rslave"];
 
 #[derive(Debug, Default, Deserialize)]
@@ -28,7 +30,7 @@ pub(super) struct GivenMount {
     tmpfs_options: Options,
 }
 
-/// Those of all three kinds.
+/// The union of the bind, volume and tmpfs options.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Options {
@@ -49,13 +51,13 @@ struct Driver {
     options: BTreeMap<String, String>,
 }
 
-/// Those that the request names.
+/// Adds the mounts from `Binds`, `Mounts` and `Tmpfs`.
 pub(super) fn add(host: &Host, wish: &mut Wish, warnings: &mut Vec<String>) -> Result<(), Fault> {
     let modes = host.binds.iter().filter_map(|text| text.split(':').nth(2)).flat_map(|modes| modes.split(','));
     let following =
         modes.chain(host.mounts.iter().map(|given| given.bind_options.propagation.as_str())).find(|mode| FOLLOWING.contains(mode));
     warnings.extend(
-        following.map(|mode| format!("{mode} has no effect here: the container does not see what the host mounts after its start.")),
+        following.map(|mode| format!("{mode} propagation was ignored: the container does not see mounts that the host adds after it starts.")),
     );
     for text in &host.binds {
         put(wish, bind(text)?, false)?;
@@ -69,7 +71,8 @@ pub(super) fn add(host: &Host, wish: &mut Wish, warnings: &mut Vec<String>) -> R
     Ok(())
 }
 
-/// The volumes that the request or the image wants, where nothing else is mounted.
+/// Adds anonymous volumes for the paths in the request's or image's `Volumes` that have no other
+/// mount.
 pub(in crate::container) fn add_anonymous(wish: &mut Wish) -> Result<(), Fault> {
     let targets: Vec<String> =
         wish.given["Config"]["Volumes"].as_object().into_iter().flatten().map(|(target, _)| target.clone()).collect();
@@ -98,7 +101,7 @@ fn put(wish: &mut Wish, mount: Mount, is_executable: bool) -> Result<(), Fault> 
     Ok(())
 }
 
-/// `[SOURCE:]TARGET[:MODES]`.
+/// Parses `[SOURCE:]TARGET[:MODES]`.
 fn bind(text: &str) -> Result<Mount, Fault> {
     let (source, target, modes) = match *text.split(':').collect::<Vec<_>>() {
         [target] => ("", target, ""),
@@ -118,7 +121,7 @@ fn bind(text: &str) -> Result<Mount, Fault> {
 fn usual(mode: &str) -> Result<(), Fault> {
     match mode {
         _ if USUAL.contains(&mode) || FOLLOWING.contains(&mode) => Ok(()),
-        "shared" | "rshared" => Err(Fault::refused(format!("mounts are not passed on between a host and a container: leave `{mode}` out"))),
+        "shared" | "rshared" => Err(Fault::refused(format!("mount propagation between host and container is not supported; remove `{mode}`"))),
         _ => Err(Fault::bad(format!("invalid mode: {mode}"))),
     }
 }
@@ -126,7 +129,7 @@ fn usual(mode: &str) -> Result<(), Fault> {
 fn tmpfs(target: &str, options: &str) -> Result<Mount, Fault> {
     let (mut size, mut mode) = (None, None);
     for option in options.split(',') {
-        let wrong = || Fault::bad(format!("Invalid tmpfs option {option:?}: there are size, mode, ro and exec"));
+        let wrong = || Fault::bad(format!("Invalid tmpfs option {option:?}: the supported options are size, mode, ro and exec"));
         match option.split_once('=').unwrap_or((option, "")) {
             ("size", value) => size = Some(parse_bytes(value).ok().ok_or_else(wrong)?),
             ("mode", value) => mode = Some(u32::from_str_radix(value, 8).map_err(|_| wrong())?),
@@ -149,8 +152,8 @@ impl GivenMount {
         let kind = match self.r#type.as_str() {
             "bind" if !self.source.starts_with('/') => return Err(wrong("the source must be an absolute path")),
             "bind" => usual(&self.bind_options.propagation).map(|()| MountKind::Bind { source: self.source.clone() })?,
-            "volume" if !subpath.is_empty() => return Err(wrong("a part of a volume cannot be mounted: mount all of it")),
-            "volume" if !["", "local"].contains(&driver_config.name.as_str()) => return Err(wrong("there is only the driver `local`")),
+            "volume" if !subpath.is_empty() => return Err(wrong("volume subpaths are not supported; mount the whole volume")),
+            "volume" if !["", "local"].contains(&driver_config.name.as_str()) => return Err(wrong("only the `local` volume driver is supported")),
             "volume" => MountKind::Volume(VolumeMount {
                 name: self.source.clone(),
                 no_copy: *no_copy,

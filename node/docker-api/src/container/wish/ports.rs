@@ -1,4 +1,4 @@
-//! The ports that a container opens on its host.
+//! Parses the ports that a container publishes on its host.
 
 use std::net::IpAddr;
 
@@ -16,14 +16,14 @@ pub(super) struct Binding {
     host_port: String,
 }
 
-/// Those that are named, and with `-P` the others that it exposes.
+/// Returns the explicit port bindings and, with `-P`, all other exposed ports.
 pub(super) fn read(host: &Host, exposed: &Map<String, Value>, warnings: &mut Vec<String>) -> Result<Vec<PublishedPort>, Fault> {
     let mut ports = Vec::new();
     for (inside, bindings) in &host.port_bindings {
         for binding in bindings {
             match binding.port(inside)? {
                 Some(port) => ports.push(port),
-                None => warnings.push(format!("Port {inside} is not opened at {}: containers have no IPv6.", binding.host_ip)),
+                None => warnings.push(format!("Port {inside} was not published on {}: IPv6 is not supported.", binding.host_ip)),
             }
         }
     }
@@ -37,12 +37,12 @@ pub(super) fn read(host: &Host, exposed: &Map<String, Value>, warnings: &mut Vec
 impl Binding {
     fn port(&self, inside: &str) -> Result<Option<PublishedPort>, Fault> {
         let number = |text: &str| {
-            text.parse().map_err(|_| Fault::bad(format!("invalid port specification: {text:?}: say one port, or none for any")))
+            text.parse().map_err(|_| Fault::bad(format!("invalid port specification: {text:?}: specify a single port, or omit it to get a random one")))
         };
         let (target, protocol) = match inside.split_once('/').unwrap_or((inside, "tcp")) {
             (target, "tcp") => (number(target)?, Protocol::Tcp),
             (target, "udp") => (number(target)?, Protocol::Udp),
-            (_, other) => return Err(Fault::bad(format!("invalid protocol {other}: ports are tcp or udp"))),
+            (_, other) => return Err(Fault::bad(format!("invalid protocol {other}: use tcp or udp"))),
         };
         let address = match if self.host_ip.is_empty() { "0.0.0.0" } else { &self.host_ip }.parse() {
             Ok(IpAddr::V4(address)) => Some(address).filter(|address| !address.is_unspecified()),

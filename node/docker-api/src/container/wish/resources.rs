@@ -1,4 +1,5 @@
-//! What can be changed of a container that is there: its limits and its restart policy. What is zero stays as it is.
+//! The settings that can be updated on an existing container: resource limits and the restart
+//! policy. A zero value leaves a setting unchanged.
 
 use cluster_standalone::{Restart, Wish};
 use cluster_types::limits::PIDS_MAX;
@@ -6,12 +7,12 @@ use serde::Deserialize;
 
 use crate::wire::Fault;
 
-/// Bytes with which a container just starts.
+/// The smallest memory limit with which a container can start.
 const LEAST_MEMORY: u64 = 6 << 20;
-/// Microseconds that a quota is of, where nobody says.
+/// The default CPU quota period in microseconds.
 const PERIOD: u64 = 100_000;
 
-/// See the module.
+/// The resource and restart fields of `HostConfig`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(in crate::container) struct Resources {
@@ -55,7 +56,7 @@ impl Resources {
         if self.memory_swap != 0 {
             more.memory_and_swap = self.memory_swap;
         } else if self.memory > 0 && more.memory_and_swap >= 0 {
-            // Docker gives as much swap as memory.
+            // Docker's default is as much swap as memory.
             more.memory_and_swap = more.memory_and_swap.max(i64::try_from(self.memory.saturating_mul(2)).unwrap_or(i64::MAX));
         }
         wish.restart = self.restart_policy.read()?.unwrap_or(wish.restart);

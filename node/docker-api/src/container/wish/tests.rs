@@ -1,4 +1,4 @@
-//! Requests as clients send them, and what becomes of them.
+//! Tests for parsing container create requests.
 
 use cluster_standalone::{ImageConfig, Restart};
 use cluster_types::MountKind;
@@ -65,7 +65,7 @@ fn nothing_is_dropped_without_a_word() {
     let with = |host: Value| asked(json!({ "HostConfig": host }));
     assert_eq!(
         with(json!({ "BlkioWeight": 300, "MemorySwappiness": -1 })).unwrap().warnings,
-        ["HostConfig.BlkioWeight has no effect here."]
+        ["HostConfig.BlkioWeight is not supported and was ignored."]
     );
     for host in [
         json!({ "Runtime": "runsc" }),

@@ -1,4 +1,5 @@
-//! A build in one request: the files come as a tar, and what happens is the answer.
+//! The classic build API: the request body is a tar of the build context, and the response streams
+//! the progress.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,12 +22,13 @@ use crate::wire::{Answer, Call, Fault, reply};
 
 const WITHOUT: &str = "build without it";
 
-/// Parameters that would make another image: what they are to people, and what to do instead.
+/// Parameters that are rejected because they would change the image, each with a description and an
+/// alternative.
 const REFUSED: [(&str, &str, &str); 10] = [
-    ("remote", "a context that the daemon is to fetch", "clone or download it, and build from the folder"),
-    ("outputs", "--output", "build an image, and take files out of it with `docker create` and `docker cp`"),
-    ("squash", "--squash", "copy the result into a last stage that is `FROM scratch`"),
-    ("extrahosts", "--add-host", "give the address as a --build-arg"),
+    ("remote", "remote build contexts", "clone or download the context, and build from the local directory"),
+    ("outputs", "--output", "build an image, and extract its files with `docker create` and `docker cp`"),
+    ("squash", "--squash", "copy the result into a final `FROM scratch` stage"),
+    ("extrahosts", "--add-host", "pass the address as a --build-arg"),
     ("shmsize", "--shm-size", "use `RUN --mount=type=tmpfs,target=/dev/shm`"),
     ("ulimits", "--ulimit", "call `ulimit` in the command"),
     ("securityopt", "--security-opt", WITHOUT),
@@ -35,14 +37,14 @@ const REFUSED: [(&str, &str, &str); 10] = [
     ("cpusetmems", "--cpuset-mems", WITHOUT),
 ];
 
-/// Parameters without which the image is the same.
+/// Parameters that are ignored with a warning because they do not affect the image.
 const PASSED_OVER: [(&str, &str); 3] = [
-    ("cachefrom", "--cache-from is not used: only steps that this host has built are cached"),
-    ("cpushares", "--cpu-shares is not used: --cpu-quota is"),
-    ("memswap", "--memory-swap is not used: --memory is"),
+    ("cachefrom", "--cache-from was ignored: only steps built on this host are cached"),
+    ("cpushares", "--cpu-shares was ignored: use --cpu-quota"),
+    ("memswap", "--memory-swap was ignored: use --memory"),
 ];
 
-/// One such build.
+/// The state of one classic build.
 struct Classic {
     engine: Arc<Engine>,
     order: pb::BuildOrder,
@@ -52,7 +54,7 @@ struct Classic {
 }
 
 pub(in crate::image) async fn classic(engine: &Arc<Engine>, mut call: Call) -> Answer {
-    // First the body: a client that still sends does not hear why it is refused.
+    // Read the body first, because a client that is still sending would not see an error response.
     let files = Unpacked::of(engine, call.body()).await;
     let (order, files) = (order(&call)?, files?);
     let order = pb::BuildOrder { dockerfile: dockerfile(files.path(), call.text("dockerfile"))?, ..order };
@@ -67,7 +69,8 @@ fn is_given(call: &Call, key: &str) -> bool {
 }
 
 fn order(call: &Call) -> Result<pb::BuildOrder, Fault> {
-    // Who asks for BuildKit and sends his files along, as dockerode does, is served like the others.
+    // Clients that request BuildKit but send the context in the body, as dockerode does, get a
+    // classic build.
     if call.text("remote") == "client-session" {
         return Err(lacking("BuildKit for clients without buildx", "install buildx, or build with DOCKER_BUILDKIT=0"));
     }
@@ -92,21 +95,23 @@ fn order(call: &Call) -> Result<pb::BuildOrder, Fault> {
     })
 }
 
-/// A parameter that is an object of texts. A null is not given.
+/// Parses a parameter that is a JSON object of strings. Null values are skipped.
 fn pairs<T: FromIterator<(String, String)>>(call: &Call, key: &str) -> Result<T, Fault> {
     let read = serde_json::from_str::<BTreeMap<String, Option<String>>>(if is_given(call, key) { call.text(key) } else { "{}" });
     let read = read.map_err(|error| Fault::bad(format!("invalid value for {key}: {error}")))?;
     Ok(read.into_iter().filter_map(|(name, value)| Some((name, value?))).collect())
 }
 
-/// Reads the Dockerfile. Clients send it and `.dockerignore` even when that leaves them out: then they go now.
+/// Reads the Dockerfile. Clients send it and `.dockerignore` even if they are ignored, in which
+/// case they are deleted from the context here.
 fn dockerfile(folder: &Path, name: &str) -> Result<String, Fault> {
     let usual = if folder.join("Dockerfile").exists() || !folder.join("dockerfile").exists() { "Dockerfile" } else { "dockerfile" };
     let name = if ["", "Dockerfile"].contains(&name) { usual.to_owned() } else { clean(name) };
     let recipe = text(folder, &name)?.ok_or_else(|| Fault::bad(format!("Cannot locate specified Dockerfile: {name}")))?;
     let ignored = Ignored::read(&text(folder, ".dockerignore")?.unwrap_or_default());
     for name in [name.as_str(), ".dockerignore"].into_iter().filter(|name| ignored.has(name)) {
-        // A link on the way may lead out of the files, and the one at the end back.
+        // Check the parent directory, because one symlink could leave the context and the final one
+        // point back into it.
         let above = folder.join(name).parent().and_then(|above| above.canonicalize().ok());
         if above.zip(folder.canonicalize().ok()).is_some_and(|(above, folder)| above.starts_with(folder)) {
             std::fs::remove_file(folder.join(name)).map_err(Fault::failed)?;
@@ -151,7 +156,8 @@ impl Classic {
     }
 }
 
-/// Of a command that failed, scripts know docker's sentence, and its exit code becomes the client's.
+/// Formats a build error. A failed command uses Docker's wording, which scripts match, and its exit
+/// code becomes the client's.
 fn failed(fault: &Fault) -> Value {
     let command = || {
         let (step, code) = fault.message.lines().next()?.rsplit_once(": it ended with exit code ")?;

@@ -1,5 +1,5 @@
-//! Goes through a Dockerfile before it is built, and does none of its steps. That tells which files and secrets are to be asked of the client,
-//! and brings the images that it is made from, with the client's logins.
+//! Analyzes a Dockerfile without running it, to find the files and secrets to request from the
+//! client, and pulls the images that it uses with the client's credentials.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,22 +14,22 @@ use crate::image::catalog::Catalog;
 use crate::image::{ARCHITECTURE, parsed, refusal};
 use crate::wire::Fault;
 
-/// Who the client is to a registry.
+/// Returns the client's credentials for a registry.
 pub(in crate::image) type Logins<'a> = &'a (dyn Fn(String) -> BoxFuture<'static, Result<Option<Credentials>, Fault>> + Sync);
 
-/// See the module.
+/// The files, secrets, remote sources and images that a build uses.
 #[derive(Default)]
 pub(in crate::image) struct Needs {
-    /// Paths and patterns among the client's files; `.` is all of them.
+    /// The paths and patterns in the build context. `.` means all files.
     pub(in crate::image) paths: BTreeSet<String>,
     pub(in crate::image) secrets: BTreeSet<String>,
-    /// What `ADD` fetches.
+    /// The URLs that `ADD` fetches.
     pub(in crate::image) remotes: BTreeSet<String>,
-    /// By name. They stay until the build is over.
+    /// The images by name, leased until the build ends.
     pub(in crate::image) images: BTreeMap<String, Hold>,
 }
 
-/// A Dockerfile, and the stages of it that an order needs.
+/// A parsed Dockerfile and the stages that the requested target needs.
 pub(super) struct Plan {
     pub(super) recipe: Recipe,
     pub(super) stages: Vec<(usize, Base)>,
@@ -46,7 +46,7 @@ impl Plan {
     }
 }
 
-/// What brings images.
+/// Pulls the images that a build uses.
 struct Supply<'a> {
     engine: &'a Engine,
     catalog: Catalog,
@@ -70,7 +70,7 @@ impl Needs {
             let mut scene = match base {
                 Base::Scratch => Scene::new(&recipe, &options, None).map_err(wrong)?,
                 Base::Image(name) => Scene::new(&recipe, &options, Some(needs.image(&supply, &name).await?)).map_err(wrong)?,
-                Base::Stage(other) => scenes.get(&other).ok_or_else(|| Fault::bad("a stage is made from a later one"))?.next_stage(),
+                Base::Stage(other) => scenes.get(&other).ok_or_else(|| Fault::bad("a build stage cannot be based on a later stage"))?.next_stage(),
             };
             for instruction in scene.triggers().map_err(wrong)?.iter().chain(&recipe.stages[place].instructions) {
                 let others = needs.note(&scene.take(instruction).map_err(wrong)?.step);
@@ -83,7 +83,8 @@ impl Needs {
         Ok(needs)
     }
 
-    /// Notes what a step wants of the client. The stages and images that it takes files from.
+    /// Records the files and secrets that a step needs from the client. Returns the stages and
+    /// images that it takes files from.
     fn note(&mut self, step: &Step) -> Vec<String> {
         let taken: Vec<(Option<&String>, &String)> = match step {
             Step::Copy(copy) => {
@@ -103,7 +104,7 @@ impl Needs {
         taken.into_iter().filter_map(|(from, _)| from.cloned()).collect()
     }
 
-    /// Sees to it that an image is here. What it says of itself.
+    /// Makes sure that an image is present and leased, and returns its configuration.
     async fn image(&mut self, supply: &Supply<'_>, name: &str) -> Result<Settings, Fault> {
         let store = supply.engine.images.store()?;
         if !self.images.contains_key(name) {
@@ -111,12 +112,13 @@ impl Needs {
             self.images.insert(name.to_owned(), store.hold(name).map_err(refusal)?);
         }
         let settings = serde_json::from_value::<Option<Settings>>(store.foundation(name).map_err(refusal)?.settings);
-        Ok(settings.map_err(|error| Fault::bad(format!("image {name} cannot be built on: {error}")))?.unwrap_or_default())
+        Ok(settings.map_err(|error| Fault::bad(format!("image {name} has an invalid configuration: {error}")))?.unwrap_or_default())
     }
 }
 
 impl Supply<'_> {
-    /// Also an image that is here is fetched, when its name means another one to the cluster.
+    /// Pulls an image if it is missing, a pull was requested, or its name points to a different
+    /// image in the cluster.
     async fn bring(&self, name: &str) -> Result<(), Fault> {
         let store = self.engine.images.store()?;
         let is_here = store.resolve(name).is_some_and(|here| self.catalog.find(name).ok().is_none_or(|meant| meant.id == here.id));
@@ -129,7 +131,7 @@ impl Supply<'_> {
     }
 }
 
-/// A path from the top of the client's files on, which nothing leads above.
+/// Normalizes a path relative to the root of the build context. `..` cannot escape the root.
 pub(in crate::image) fn clean(path: &str) -> String {
     let mut parts = Vec::new();
     for part in path.split('/') {

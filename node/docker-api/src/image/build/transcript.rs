@@ -1,5 +1,7 @@
-//! A build in the words of docker's classic builder, which names every instruction. Ours tells only of those that touch files, so the others
-//! are named when it is past them. Stages run side by side: steps are counted as they begin.
+//! Formats build progress like Docker's classic builder, which prints every instruction. The
+//! cluster's builder only reports steps that change files, so the other instructions are printed
+//! once the build has passed them. Stages run concurrently, so steps are numbered in the order in
+//! which they start.
 
 use std::collections::VecDeque;
 
@@ -9,9 +11,10 @@ use cluster_dockerfile::Base;
 use super::Event;
 use super::needs::Plan;
 
-/// See the module.
+/// Tracks which instructions have been printed.
 pub(super) struct Transcript {
-    /// For each stage what titles begin with, and the instructions that have not been named.
+    /// For each stage, the name used in step titles and the instructions that have not been printed
+    /// yet.
     stages: Vec<(String, VecDeque<String>)>,
     named: usize,
     all: usize,
@@ -33,7 +36,7 @@ impl Transcript {
         Self { named: 0, all: stages.iter().map(|(_, texts)| texts.len()).sum(), stages }
     }
 
-    /// The lines for something that happened.
+    /// Returns the output lines for an event.
     pub(super) fn take(&mut self, event: &Event) -> Vec<String> {
         match event.event() {
             BuildEvent::Began => event.line.split_once("] ").map(|(stand, text)| self.reach(stand, text)).unwrap_or_default(),
@@ -43,7 +46,8 @@ impl Transcript {
         }
     }
 
-    /// Names an instruction and those before it. Where it stands is `[STAGE 2/5`, or `[2/5` when there is one stage.
+    /// Prints an instruction and any unprinted ones before it. `stand` is the title prefix:
+    /// `[STAGE 2/5`, or `[2/5` if there is only one stage.
     fn reach(&mut self, stand: &str, text: &str) -> Vec<String> {
         let name = stand.trim_start_matches('[').split_once(' ').map(|(name, _)| name);
         let stage = self.stages.iter_mut().find(|(has, _)| name.is_none_or(|name| name == has));
@@ -54,7 +58,7 @@ impl Transcript {
         }
     }
 
-    /// The instructions after the last steps.
+    /// Returns the lines for the instructions after the last reported steps.
     pub(super) fn rest(mut self) -> Vec<String> {
         std::mem::take(&mut self.stages).into_iter().flat_map(|(_, left)| left).map(|text| self.name(&text)).collect()
     }

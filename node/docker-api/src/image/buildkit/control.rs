@@ -1,4 +1,5 @@
-//! The calls that a client makes on one connection. Those of one build come side by side and in any order: they meet in its [`Job`].
+//! Serves the BuildKit RPCs of one connection. The RPCs of one build arrive concurrently and in any
+//! order, and are coordinated through its [`Job`].
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -20,16 +21,17 @@ use crate::image::build::lacking;
 use crate::image::{ARCHITECTURE, prune};
 use crate::wire::Fault;
 
-/// What a client may count on. With these it hands a result back, and asks nothing about its files.
+/// The advertised capabilities. With these, a client returns the build result without reading its
+/// files.
 const ABILITIES: [&str; 6] = ["solve.base", "return", "proto.refarray", "importcaches", "gateway.solve.evaluate", "gateway.evaluate"];
 
 type Request = http::Request<Incoming>;
 type Reply = http::Response<Body>;
 
-/// See the module.
+/// The state of one control connection.
 pub(super) struct Control {
     engine: Arc<Engine>,
-    /// By id. A job lives as long as one of its calls.
+    /// The builds, by ID. A job lives as long as any of its RPCs.
     jobs: Mutex<BTreeMap<String, Weak<Job>>>,
 }
 
@@ -52,10 +54,10 @@ impl Control {
             "Control/Prune" => many(request, |asked| this.prune(asked)).await,
             "frontend.LLBBridge/Ping" => one(request, |Nothing {}| async { Ok(pong()) }).await,
             "frontend.LLBBridge/Solve" => one(request, |make| async move { this.job(build).make(make).await }).await,
-            // What has been made is whole.
+            // Results are always fully evaluated already.
             "frontend.LLBBridge/Evaluate" => one(request, |Nothing {}| async { Ok(Nothing {}) }).await,
             "frontend.LLBBridge/Return" => one(request, |end| async move { this.job(build).end(end).await }).await,
-            other => Status::unimplemented(lacking(other, "it builds images from Dockerfiles, as in `docker build .`").message).into_http(),
+            other => Status::unimplemented(lacking(other, "it only builds images from Dockerfiles, as in `docker build .`").message).into_http(),
         })
     }
 
@@ -85,7 +87,7 @@ impl Control {
 
     async fn prune(&self, asked: Prune) -> Result<BoxStream<'static, Record>, Fault> {
         if asked.filters.iter().any(|filter| !filter.is_empty()) {
-            return Err(lacking("this filter", "prune all, or with `until`"));
+            return Err(lacking("this filter", "prune everything, or use the `until` filter"));
         }
         if [asked.reserved, asked.most, asked.free] != [0; 3] {
             return Err(prune::by_size());
@@ -96,7 +98,8 @@ impl Control {
     }
 }
 
-/// It has no label of a snapshotter: so buildx itself refuses several platforms, attestations and archives, and pushes through `/images`.
+/// Describes the worker. It has no snapshotter label, so buildx itself rejects multi-platform
+/// builds, attestations and archive outputs, and pushes through `/images`.
 fn worker() -> Worker {
     let version = Release { package: "cluster".to_owned(), version: concat!("v", env!("CARGO_PKG_VERSION")).to_owned() };
     Worker { id: "cluster".to_owned(), platforms: vec![platform()], version: Some(version) }
@@ -110,7 +113,7 @@ fn pong() -> Pong {
     Pong { abilities: ABILITIES.iter().map(|id| Ability { id: (*id).to_owned(), is_enabled: true }).collect() }
 }
 
-/// Answers a call with one message.
+/// Handles a unary RPC.
 async fn one<Q, A, F>(request: Request, answer: impl FnOnce(Q) -> F) -> Reply
 where
     Q: Message + Default + 'static,
@@ -120,7 +123,7 @@ where
     many(request, |asked| async { Ok(stream::iter([answer(asked).await?]).boxed()) }).await
 }
 
-/// Answers a call with a stream of messages. On the wire, one message is a stream of one.
+/// Handles a server-streaming RPC. On the wire, a unary response is a stream of one message.
 async fn many<Q, A, F>(request: Request, answer: impl FnOnce(Q) -> F) -> Reply
 where
     Q: Message + Default + 'static,
@@ -131,7 +134,7 @@ where
     let service = tower::service_fn(move |asked: tonic::Request<Q>| {
         let answering = answer.take().map(|answer| answer(asked.into_inner()));
         async move {
-            let answers = answering.ok_or_else(|| Status::internal("a call is answered once"))?.await;
+            let answers = answering.ok_or_else(|| Status::internal("the RPC handler was called twice"))?.await;
             Ok(Response::new(answers.map_err(|fault| Status::unknown(fault.message))?.map(Ok)))
         }
     });

@@ -1,5 +1,7 @@
-//! One build. `Control/Solve` says what is to become of the image and lasts until the end; what is to be made comes in a call of its own, and
-//! is made by the first. So a client that drops that call ends the build. Clients also begin builds in which they ask for nothing.
+//! One BuildKit build. `Control/Solve` specifies the outputs and lasts for the whole build. The
+//! build definition arrives in a separate `LLBBridge/Solve` RPC but runs within the first, so
+//! canceling `Control/Solve` cancels the build. Clients also start builds in which they request
+//! nothing.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -18,15 +20,16 @@ use crate::engine::Engine;
 use crate::image::build::{self, Event, Needs, Progress};
 use crate::wire::Fault;
 
-/// How long a build that is over waits for the call that reads its progress. A later one would find no build, and wait for it.
+/// How long a finished build waits for its status RPC. A status RPC that arrived later would not
+/// find the build and would hang.
 const LATE: Duration = Duration::from_secs(2);
 
-/// See the module.
+/// The state that the RPCs of one build share.
 pub(super) struct Job {
     ask: mpsc::Sender<Asked>,
-    /// For the call that builds.
+    /// Taken by the RPC that runs the build.
     work: Mutex<Option<(mpsc::Receiver<Asked>, Progress)>>,
-    /// For the call that reads the progress.
+    /// Taken by the RPC that reads the progress.
     events: Mutex<Option<mpsc::Receiver<Event>>>,
     is_watched: Notify,
 }
@@ -63,21 +66,21 @@ impl Job {
 
     pub(super) async fn end(&self, end: Return) -> Result<Nothing, Fault> {
         self.ask.send(Asked::End(end)).await.map_err(|_| over())?;
-        // This may be the first call of its build, which must still be there for the others.
+        // This may be the build's first RPC, so keep the job alive until the others have arrived.
         self.ask.closed().await;
         Ok(Nothing {})
     }
 }
 
 fn once<T>(slot: &Mutex<Option<T>>) -> Result<T, Fault> {
-    slot.lock().unwrap_or_else(PoisonError::into_inner).take().ok_or_else(|| Fault::conflict("this was asked before for the same build"))
+    slot.lock().unwrap_or_else(PoisonError::into_inner).take().ok_or_else(|| Fault::conflict("duplicate request for the same build"))
 }
 
 fn over() -> Fault {
-    Fault::conflict("the build is over")
+    Fault::conflict("the build has already ended")
 }
 
-/// Makes what is asked for, until the client says that this was all.
+/// Runs the client's solve requests until it sends `Return`.
 async fn serve(engine: &Engine, solve: &Solve, mut asked: mpsc::Receiver<Asked>, progress: Progress) -> Result<Option<pb::Image>, Fault> {
     if !solve.frontend.is_empty() || solve.graph.as_ref().is_some_and(|graph| !graph.steps.is_empty()) {
         let make = Make { graph: solve.graph.clone(), frontend: solve.frontend.clone(), options: solve.options.clone(), ..Make::default() };
@@ -103,7 +106,7 @@ async fn serve(engine: &Engine, solve: &Solve, mut asked: mpsc::Receiver<Asked>,
 async fn make_image(engine: &Engine, solve: &Solve, make: &Make, progress: &Progress) -> Result<pb::Image, Fault> {
     let order = Order::read(solve, make)?;
     if order.names_caches {
-        progress.step("--cache-from has no effect: each host keeps the steps that it has built", async { Ok(()) }).await?;
+        progress.step("--cache-from was ignored: each host uses its own build cache", async { Ok(()) }).await?;
     }
     let session = engine.images.sessions.find(&solve.session).await?;
     let source = Source::open(engine, &order, &session, progress).await?;
@@ -122,7 +125,7 @@ async fn make_image(engine: &Engine, solve: &Solve, make: &Make, progress: &Prog
     progress.step(&format!("writing image {}{names}", image.id), async { Ok(pb::Image { names: order.built.names, ..image }) }).await
 }
 
-/// As from docker without containerd, both digests are the image's id.
+/// Returns the exporter response. As in Docker without containerd, both digests are the image ID.
 fn exported(image: pb::Image) -> Texts {
     let said =
         [("containerimage.digest", image.id.clone()), ("containerimage.config.digest", image.id), ("image.name", image.names.join(","))];

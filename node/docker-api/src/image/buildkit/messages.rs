@@ -1,8 +1,9 @@
-//! BuildKit's messages, with the fields that are read or written here. The numbers are theirs, the names ours.
+//! BuildKit's protobuf messages, reduced to the fields that this crate uses. The field numbers
+//! match BuildKit's; the names may differ.
 
 use std::collections::BTreeMap;
 
-/// Messages as a table: `Name { number => field: Type [what prost calls it], }`.
+/// Defines messages from a table: `Name { number => field: Type [prost field type], }`.
 macro_rules! messages {
     ($($(#[$doc:meta])* $name:ident { $($tag:literal => $field:ident: $type:ty [$($kind:tt)*],)* })*) => {$(
         $(#[$doc])*
@@ -14,7 +15,7 @@ macro_rules! messages {
 pub(super) type Texts = BTreeMap<String, String>;
 
 messages! {
-    /// Also stands for a message of which it only counts that it is there.
+    /// An empty message. It is also used for messages where only their presence matters.
     Nothing {}
     Text { 1 => text: String [string], }
     Data { 1 => data: Vec<u8> [bytes = "vec"], }
@@ -44,7 +45,7 @@ messages! {
         2 => is_enabled: bool [bool],
     }
 
-    /// `Control/Solve`: a build from its beginning to its image.
+    /// The request of `Control/Solve`, which spans a whole build.
     Solve {
         1 => id: String [string],
         2 => graph: Option<Graph> [message, optional],
@@ -69,7 +70,7 @@ messages! {
     }
     Solved { 1 => exported: Texts [btree_map = "string, string"], }
 
-    /// `LLBBridge/Solve`: what is to be made within a build.
+    /// The request of `LLBBridge/Solve`, which defines what to build.
     Make {
         1 => graph: Option<Graph> [message, optional],
         2 => frontend: String [string],
@@ -79,7 +80,7 @@ messages! {
     }
     Made { 3 => result: Option<Outcome> [message, optional], }
     Outcome { 3 => reference: Option<Text> [message, optional], }
-    /// `LLBBridge/Return`: the client has asked for all.
+    /// The request of `LLBBridge/Return`, which the client sends when it has finished.
     Return { 2 => error: Option<Trouble> [message, optional], }
     Trouble { 2 => message: String [string], }
 
@@ -117,7 +118,7 @@ messages! {
         9 => description: String [string],
     }
 
-    /// `PolicyVerifier/CheckPolicy`.
+    /// The request of `PolicyVerifier/CheckPolicy`.
     Check {
         1 => platform: Option<Platform> [message, optional],
         2 => origin: Option<Origin> [message, optional],
@@ -133,7 +134,7 @@ messages! {
         1 => name: String [string],
         2 => secret: String [string],
     }
-    /// What `FileSync/DiffCopy` has both ways.
+    /// The message type of `FileSync/DiffCopy` in both directions.
     Packet {
         1 => kind: i32 [int32],
         2 => stat: Option<Stat> [message, optional],

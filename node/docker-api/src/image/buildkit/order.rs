@@ -1,4 +1,5 @@
-//! What a client asks of a build, as an order for the cluster's builder. Whatever that would not do is refused here, before anything is built.
+//! Converts a BuildKit solve request into a request for the cluster's builder. Unsupported options
+//! are rejected here, before the build starts.
 
 use std::collections::BTreeMap;
 
@@ -10,42 +11,43 @@ use crate::image::{check_platform, parsed};
 use crate::wire::Fault;
 
 const WITHOUT: &str = "build without it";
-const NO_CACHE: &str = "build without it: each host keeps the steps that it has built";
+const NO_CACHE: &str = "build without them; each host uses its own build cache";
 
-/// What options begin with that change nothing of the image.
+/// The prefixes of options that do not affect the image.
 const IDLE: [&str; 6] = ["cache-", "dockerfilekey", "frontend.caps", "vcs:", "sharedkey:", "cpu"];
 
-/// What options begin with that are refused: what they are to people, and what to do instead.
+/// The prefixes of unsupported options, each with a description and an alternative.
 const REFUSED: [(&str, &str, &str); 8] = [
     (
         "context:",
         "additional build contexts",
-        "build that image first and name it in FROM or COPY --from, or move the files into the context",
+        "build that image first and reference it in FROM or COPY --from, or move the files into the context",
     ),
     ("attest:", "attestations", "build with --provenance=false --sbom=false"),
     ("requestid", "--check and --call", "build the image instead"),
-    ("add-hosts", "--add-host", "give the address as a --build-arg"),
+    ("add-hosts", "--add-host", "pass the address as a --build-arg"),
     ("shm-size", "--shm-size", "use `RUN --mount=type=tmpfs,target=/dev/shm`"),
     ("ulimit", "--ulimit", "call `ulimit` in the command"),
-    ("cpuset", "sets of processors", "use a quota"),
-    ("cpushares", "shares of processors", "use a quota"),
+    ("cpuset", "CPU sets", "use a CPU quota"),
+    ("cpushares", "CPU shares", "use a CPU quota"),
 ];
 
-/// Attributes of an exporter that the client acts on itself, or that say what happens anyway.
+/// Exporter attributes that the client handles itself, or that match the default behavior.
 const USUAL: [&str; 7] = ["name", "push", "load", "unpack", "context", "buildinfo-attrs", "prefer-image-digest"];
 
-/// See the module.
+/// The parsed options of a BuildKit build.
 #[derive(Debug, Default)]
 pub(super) struct Order {
-    /// All but the Dockerfile and the secrets.
+    /// The builder request, except for the Dockerfile and the secrets.
     pub(super) built: pb::BuildOrder,
     /// The name of the Dockerfile.
     pub(super) file: String,
-    /// The address of the files, when they are in no folder of the client.
+    /// The URL of the build context, if it is not a directory on the client.
     pub(super) upload: Option<String>,
-    /// The sessions that have folders, where that is not the build's own.
+    /// The session ID for each directory that is served by a session other than the build's own.
     pub(super) sessions: BTreeMap<String, String>,
-    /// Whether it names caches to read. BuildKit too builds without those that it cannot have.
+    /// Whether cache imports were requested. They are ignored, just as BuildKit ignores unavailable
+    /// caches.
     pub(super) names_caches: bool,
 }
 
@@ -73,7 +75,8 @@ impl Order {
             ("filename", "") => self.file = value,
             ("context", "") => self.upload = Some(value),
             ("target", "") => self.built.target = value,
-            // With names of stages too: all steps run then, which makes no other image.
+            // A list of stages also disables the whole cache. That reruns more steps but builds the
+            // same image.
             ("no-cache", "") => self.built.no_cache = true,
             ("image-resolve-mode", "") => self.built.pull = value == "pull",
             ("force-network-mode", "") => self.built.network = value,
@@ -96,26 +99,26 @@ fn check(solve: &Solve, make: &Make) -> Result<(), Fault> {
     let refusals = [
         (
             is_graph || make.frontend != "dockerfile.v0",
-            "other frontends, nor graphs of LLB",
+            "other frontends or LLB graphs",
             "build from a Dockerfile, without BUILDKIT_SYNTAX",
         ),
-        (!make.inputs.is_empty(), "one build as the context of another", "build that image first, and name it in FROM or COPY --from"),
+        (!make.inputs.is_empty(), "using one build as the context of another", "build that image first, and reference it in FROM or COPY --from"),
         (!cache.exports.is_empty(), "--cache-to and BUILDKIT_INLINE_CACHE", NO_CACHE),
         (solve.policy.is_some(), "source policies", "build without them"),
     ];
     refusals.iter().find(|(is_asked, ..)| *is_asked).map_or(Ok(()), |(_, what, instead)| Err(lacking(what, instead)))
 }
 
-/// The names that an exporter gives to the image.
+/// Returns the image names that an exporter specifies.
 fn names(Exporter { kind, attributes }: &Exporter) -> Result<Vec<String>, Fault> {
-    // Only for `moby` does the client push by itself.
+    // The client only pushes the image itself for the `moby` exporter.
     let is_pushed = attributes.get("push").is_some_and(|push| push != "false");
     if !["", "moby", "image"].contains(&kind.as_str()) || (kind == "image" && is_pushed) {
         let instead = "build an image with -t NAME, then use `docker push`, `docker save`, or `docker create` and `docker cp`";
         return Err(lacking(&format!("--output type={kind}"), instead));
     }
     if let Some(key) = attributes.keys().find(|key| !USUAL.contains(&key.as_str())) {
-        return Err(lacking(&format!("{key} for its output"), WITHOUT));
+        return Err(lacking(&format!("the output option {key}"), WITHOUT));
     }
     let names = attributes.get("name").into_iter().flat_map(|names| names.split(',')).filter(|name| !name.is_empty());
     names.map(|name| Ok(parsed(name)?.to_string())).collect()

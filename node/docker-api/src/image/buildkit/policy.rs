@@ -1,5 +1,6 @@
-//! Asks a client with a policy whether a build may use what it takes. buildx has one for every context on its standard input, which allows all.
-//! Only a plain yes counts: a policy that wants to know more of a source, or to put another in its place, ends the build.
+//! Checks a build's sources against the client's source policy. buildx sets an allow-all policy
+//! whenever the context comes from stdin. Only a plain allow decision is accepted; a policy that
+//! requests source metadata or replaces a source fails the build.
 
 use super::control::platform;
 use super::messages::{Check, Checked, Decision, Origin, Text};
@@ -22,13 +23,13 @@ pub(super) async fn check(session: &Session, needs: &Needs) -> Result<(), Fault>
                 let reasons: String = reasons.iter().map(|reason| format!(": {}", reason.text)).collect();
                 return Err(Fault::bad(format!("source {address} is not allowed by policy{reasons}")));
             }
-            _ => return Err(lacking(&format!("a policy that looks into {address} or replaces it"), "build with --policy disabled=true")),
+            _ => return Err(lacking(&format!("a policy that inspects or replaces {address}"), "build with --policy disabled=true")),
         }
     }
     Ok(())
 }
 
-/// As BuildKit names them.
+/// Returns the build's sources as BuildKit identifiers.
 fn sources(needs: &Needs) -> Result<Vec<String>, Fault> {
     let remote = |address: &String| match address.split_once("://").map_or(address.as_str(), |(_, rest)| rest) {
         rest if rest.starts_with("git@") => format!("git://{}", rest.trim_start_matches("git@").replacen(':', "/", 1)),

@@ -1,4 +1,5 @@
-//! A connection on which the roles are turned: the client serves, and is asked for what a build needs of it.
+//! BuildKit sessions: reverse gRPC connections on which the client is the server and provides
+//! files, secrets and credentials to a build.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -29,24 +30,24 @@ use crate::engine::Engine;
 use crate::image::upload::Pieces;
 use crate::wire::Fault;
 
-/// How long after its build a session may come.
+/// How long a build waits for its session to be opened.
 const LATE: Duration = Duration::from_secs(15);
-/// Bytes that wait each way in a session within a call.
+/// The buffer size in each direction of a tunneled session.
 const BUFFER: usize = 64 << 10;
 
-/// Those that are open, by id.
+/// The open sessions, by ID.
 #[derive(Default)]
 pub(in crate::image) struct Sessions(watch::Sender<BTreeMap<String, Session>>);
 
-/// See the module.
+/// A gRPC channel to a client.
 #[derive(Clone)]
 pub(super) struct Session {
     channel: Channel,
-    /// The same whenever this client builds from this folder; may be empty.
+    /// A key that is stable for one client and context directory. May be empty.
     pub(super) key: String,
 }
 
-/// What a client says of a session that it opens.
+/// The ID and shared key that a client sends when it opens a session.
 pub(super) struct Names {
     id: String,
     key: String,
@@ -55,12 +56,13 @@ pub(super) struct Names {
 impl Names {
     pub(super) fn of(headers: &HeaderMap) -> Result<Self, Fault> {
         let text = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-        let id = text("x-docker-expose-session-uuid").ok_or_else(|| Fault::bad("the session has no id"))?;
+        let id = text("x-docker-expose-session-uuid").ok_or_else(|| Fault::bad("the session has no ID"))?;
         Ok(Self { id, key: text("x-docker-expose-session-sharedkey").unwrap_or_default() })
     }
 }
 
-/// A session whose bytes travel as the messages of a call: builds that have a folder in common open one so. What goes to the client.
+/// Runs a session that is tunneled through the messages of an RPC, as used by builds that share a
+/// directory. Returns the stream to send to the client.
 pub(super) fn within_call(engine: Arc<Engine>, names: Names, incoming: Streaming<Data>) -> BoxStream<'static, Data> {
     let ((ours, theirs), gone) = (tokio::io::duplex(BUFFER), CancellationToken::new());
     let (outgoing, mut inwards) = tokio::io::split(theirs);
@@ -76,7 +78,7 @@ pub(super) fn within_call(engine: Arc<Engine>, names: Names, incoming: Streaming
 }
 
 impl Sessions {
-    /// Has a session until its client is gone.
+    /// Registers a session until its client disconnects.
     pub(super) async fn keep(
         &self,
         Names { id, key }: Names,
@@ -84,7 +86,7 @@ impl Sessions {
         gone: CancellationToken,
     ) {
         let mut connection = Some(connection);
-        let dial = tower::service_fn(move |_| std::future::ready(connection.take().ok_or_else(|| io::Error::other("the session is over"))));
+        let dial = tower::service_fn(move |_| std::future::ready(connection.take().ok_or_else(|| io::Error::other("the session has ended"))));
         let Ok(channel) = Endpoint::from_static("http://session").connect_with_connector(dial).await else { return };
         let is_new =
             |all: &mut BTreeMap<String, Session>| !all.contains_key(&id) && all.insert(id.clone(), Session { channel, key }).is_none();
@@ -97,12 +99,12 @@ impl Sessions {
     pub(super) async fn find(&self, id: &str) -> Result<Session, Fault> {
         let mut all = self.0.subscribe();
         let found = timeout(LATE, all.wait_for(|all| all.contains_key(id))).await.ok().and_then(|all| all.ok()?.get(id).cloned());
-        found.ok_or_else(|| Fault::bad("the client has opened no session for its files"))
+        found.ok_or_else(|| Fault::bad("the client did not open a session for the build context"))
     }
 }
 
 impl Session {
-    /// Calls the client. On the wire, one message is a stream of one.
+    /// Makes a streaming call to the client. On the wire, a unary call is a stream of one message.
     pub(super) async fn call<Q: Message + 'static, A: Message + Default + 'static>(
         &self,
         path: &'static str,
@@ -115,7 +117,8 @@ impl Session {
         Ok(grpc.streaming(request, PathAndQuery::from_static(path), ProstCodec::default()).await?.into_inner())
     }
 
-    /// One answer; none when the client has no such thing.
+    /// Makes a unary call to the client. Returns `None` if the client reports not found or
+    /// unimplemented.
     pub(super) async fn ask<A: Message + Default + 'static>(
         &self,
         path: &'static str,
@@ -139,7 +142,7 @@ impl Session {
         }
     }
 
-    /// What the client reads from its standard input.
+    /// Streams the data from the client's stdin.
     pub(super) async fn upload(&self, path: &str) -> Result<Pieces, Fault> {
         let mut metadata = MetadataMap::new();
         metadata.insert("urlpath", path.parse().map_err(Fault::bad)?);
@@ -150,5 +153,5 @@ impl Session {
 }
 
 pub(super) fn broken(status: Status) -> Fault {
-    Fault::failed(format!("the client does not give what the build needs: {}", status.message()))
+    Fault::failed(format!("a request to the client's build session failed: {}", status.message()))
 }

@@ -1,4 +1,5 @@
-//! Where the files of a build come from: folders of the client, which are asked for what is needed of them, or an archive on its standard input.
+//! Obtains the build context, either by requesting the needed files from the client's directories
+//! or from an archive on the client's stdin.
 
 use std::path::PathBuf;
 
@@ -10,12 +11,12 @@ use crate::image::build::{self, Needs, Progress, lacking};
 use crate::image::upload::Unpacked;
 use crate::wire::Fault;
 
-/// See the module.
+/// The source of one build's files.
 pub(super) struct Source<'a> {
     engine: &'a Engine,
     order: &'a Order,
     session: &'a Session,
-    /// All of them, when they came as an archive.
+    /// The whole context, if it was uploaded as an archive.
     uploaded: Option<Unpacked>,
 }
 
@@ -23,7 +24,7 @@ impl<'a> Source<'a> {
     pub(super) async fn open(engine: &'a Engine, order: &'a Order, session: &'a Session, progress: &Progress) -> Result<Self, Fault> {
         let uploaded = match order.upload.as_deref().map(|address| address.strip_prefix("http://buildkit-session")) {
             None => None,
-            Some(None) => return Err(lacking("a context that the daemon is to fetch", "clone or download it, and build from the folder")),
+            Some(None) => return Err(lacking("remote build contexts", "clone or download the context, and build from the local directory")),
             Some(Some(path)) => {
                 Some(progress.step("load remote build context", async { Unpacked::of(engine, session.upload(path).await?).await }).await?)
             }
@@ -31,7 +32,8 @@ impl<'a> Source<'a> {
         Ok(Self { engine, order, session, uploaded })
     }
 
-    /// Builds that have a folder in common get it from a session of its own.
+    /// Returns the session that serves a directory. Builds that share a directory get it from a
+    /// separate session.
     async fn holder(&self, folder: &str) -> Result<Session, Fault> {
         match self.order.sessions.get(folder) {
             Some(id) => self.engine.images.sessions.find(id).await,
@@ -43,7 +45,7 @@ impl<'a> Source<'a> {
         Wanted { folder, paths, left_out: Vec::new() }.fetch(self.engine, &self.holder(folder).await?).await
     }
 
-    /// The Dockerfile, and the `.dockerignore` that is for it alone.
+    /// Returns the Dockerfile and its Dockerfile-specific `.dockerignore`, if any.
     pub(super) async fn recipe(&self) -> Result<(String, Option<String>), Fault> {
         let (name, own) = (&self.order.file, format!("{}.dockerignore", self.order.file));
         let fetched;
@@ -58,7 +60,8 @@ impl<'a> Source<'a> {
         Ok((build::text(files.path(), name)?.ok_or_else(missing)?, build::text(files.path(), &own)?))
     }
 
-    /// The folder with what the steps need, and what keeps it.
+    /// Returns a directory with the files that the build needs, and a guard that keeps the
+    /// directory alive.
     pub(super) async fn files(self, needs: &Needs, ignored: Option<String>) -> Result<(PathBuf, Box<dyn Send>), Fault> {
         let kept = |files: Unpacked| (files.path().to_owned(), Box::new(files) as Box<dyn Send>);
         match self.uploaded {

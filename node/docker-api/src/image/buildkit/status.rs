@@ -1,4 +1,5 @@
-//! The steps of a build as BuildKit tells of them. A step is told whole each time that something of it changes.
+//! Converts build events to BuildKit status messages. The whole vertex is resent whenever a step
+//! changes.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +10,10 @@ use tokio::sync::mpsc;
 use super::messages::{Log, Report, Time, Vertex};
 use crate::image::build::Event;
 
-/// Reports until the build is over. What is `kept` lives as long.
+/// Streams status messages until the build ends. `kept` is kept alive as long as the stream.
 pub(super) fn reports(mut events: mpsc::Receiver<Event>, kept: impl Send + 'static) -> BoxStream<'static, Report> {
-    // A client shows the steps of all its builds together, and takes two with one digest for the same.
+    // Make the digests unique per build, because a client shows all its builds together and merges
+    // steps with the same digest.
     let mut steps = Steps { build: cluster_client::request_id(), open: BTreeMap::new() };
     let events = stream::poll_fn(move |context| {
         let _ = &kept;
@@ -38,7 +40,7 @@ impl Steps {
                 Some(self.open.entry(event.step).or_insert(Vertex { digest, name: event.line, started: time, ..Vertex::default() }).clone())
             }
             end => {
-                let error = if end == BuildEvent::Failed { "it failed" } else { "" }.to_owned();
+                let error = if end == BuildEvent::Failed { "the step failed" } else { "" }.to_owned();
                 self.open.remove(&event.step).map(|step| Vertex { completed: time, is_cached: end == BuildEvent::Cached, error, ..step })
             }
         };

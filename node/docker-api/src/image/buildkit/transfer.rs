@@ -1,5 +1,6 @@
-//! Files from a folder of the client. It lists all that are wanted, and sends those that are asked for by their place in that list, several at a
-//! time. Here they become a tar, so that what unpacks every other tar keeps them inside their folder.
+//! Transfers files from a client directory with BuildKit's file sync protocol. The client lists all
+//! matching files, then sends the ones that are requested by index, several at a time. They are
+//! converted to a tar, so that the regular tar extraction confines them to their directory.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ffi::OsStr;
@@ -24,31 +25,33 @@ use crate::image::build::{clean, while_read};
 use crate::image::upload::{self, Pieces, Unpacked};
 use crate::wire::Fault;
 
-/// The kinds of packets.
+/// The packet types.
 const STAT: i32 = 0;
 const ASK: i32 = 1;
 const DATA: i32 = 2;
 const END: i32 = 3;
-/// Bits of a mode as Go has them: folder, link, pipe, and all that makes something no plain file.
+/// Go's file mode bits for a directory, symlink and named pipe, and the mask of all non-regular
+/// types.
 const FOLDER: u32 = 1 << 31;
 const LINK: u32 = 1 << 27;
 const PIPE: u32 = 1 << 25;
 const NO_FILE: u32 = FOLDER | LINK | PIPE | 1 << 26 | 1 << 24 | 1 << 21 | 1 << 19;
-/// Files that are asked for before their turn, and their bytes: these wait in memory.
+/// The maximum number and total size of files that are prefetched and buffered in memory.
 const AHEAD: usize = 64;
 const AHEAD_BYTES: u64 = 4 << 20;
-/// Bytes of the list in memory: some 500,000 files.
+/// The memory limit of the file list, which allows about 500,000 files.
 const LIST_BYTES: usize = 96 << 20;
-/// A block of a tar.
+/// The size of a tar block.
 const BLOCK: u64 = 512;
 
-/// What is wanted of a client.
+/// The files to request from a client.
 pub(super) struct Wanted {
-    /// What it calls the folder.
+    /// The client's name for the directory.
     pub(super) folder: &'static str,
-    /// Paths and patterns, with what links among them lead to; none is all.
+    /// The paths and patterns to include, along with the targets of any symlinks among them. Empty
+    /// means all files.
     pub(super) paths: Vec<String>,
-    /// The patterns of a `.dockerignore`.
+    /// The exclusion patterns from `.dockerignore`.
     pub(super) left_out: Vec<String>,
 }
 
@@ -61,12 +64,13 @@ impl Wanted {
         Self { folder: "context", paths: paths.iter().filter(|_| !is_all).cloned().collect(), left_out }
     }
 
-    /// All of it, for one build.
+    /// Fetches all selected files for a single build.
     pub(super) async fn fetch(&self, engine: &Engine, session: &Session) -> Result<Unpacked, Fault> {
         Unpacked::of(engine, Transfer::begin(self, session).await?.tar(|_| false)).await
     }
 
-    /// What has changed since the last build from that folder. Where all of it is then, and what keeps it.
+    /// Fetches the files that changed since the last build from this directory. Returns the synced
+    /// directory and a guard that keeps it alive.
     pub(super) async fn renew(&self, engine: &Engine, session: &Session) -> Result<(PathBuf, Sent), Fault> {
         let sent = engine.images.builder()?.sent(&format!("{} {}", session.key, self.paths.join(" "))).await.map_err(Fault::failed)?;
         let transfer = Transfer::begin(self, session).await?;
@@ -90,7 +94,8 @@ impl Wanted {
     }
 }
 
-/// What tells a file from what it was. As with BuildKit, one with the same size, mode and time is the same. Links come each time.
+/// Returns a fingerprint for detecting changes. As in BuildKit, a file with the same size, mode and
+/// modification time is considered unchanged. Links are always transferred.
 fn mark(file: &Stat) -> String {
     match file.mode & FOLDER {
         0 if has_content(file) => format!("{}.{}.{}", file.mode, file.size, file.changed_nanoseconds),
@@ -107,17 +112,17 @@ fn path(bytes: &[u8]) -> &Path {
     Path::new(OsStr::from_bytes(bytes))
 }
 
-/// One call, after the list has come.
+/// A file sync RPC whose file list has been received.
 struct Transfer {
     ask: mpsc::Sender<Packet>,
     packets: Streaming<Packet>,
     files: Vec<Stat>,
-    /// What is asked for and not passed on, by its place.
+    /// The files that have been requested but not yet written to the tar, by index.
     coming: BTreeMap<u32, Coming>,
 }
 
 struct Coming {
-    /// Bytes that have not come.
+    /// The number of bytes still to be received.
     left: u64,
     bytes: Vec<u8>,
     is_over: bool,
@@ -132,14 +137,14 @@ impl Transfer {
         while let Some(file) = next(&mut packets, STAT).await.map_err(Fault::failed)?.stat {
             bytes += size_of::<Stat>() + file.encoded_len();
             if bytes > LIST_BYTES {
-                return Err(Fault::bad("the build context has too many files: leave some out with a .dockerignore"));
+                return Err(Fault::bad("the build context has too many files; exclude some with a .dockerignore file"));
             }
             files.push(file);
         }
         Ok(Self { ask, packets, files, coming: BTreeMap::new() })
     }
 
-    /// The files that are not spared.
+    /// Streams a tar of the files, skipping those for which `is_spared` returns true.
     fn tar(mut self, is_spared: impl Fn(&Path) -> bool) -> Pieces {
         let files = (0..).zip(std::mem::take(&mut self.files)).filter(|(_, file)| !is_spared(path(&file.path))).collect();
         while_read(|to| async move {
@@ -172,7 +177,8 @@ impl Transfer {
         write(vec![0; 1024]).await
     }
 
-    /// A large file is asked for alone, when it is its turn: its bytes do not wait.
+    /// Requests upcoming files within the prefetch limits. A large file is only requested when it
+    /// is next, so that it is not buffered.
     async fn ask_ahead(&mut self, unasked: &mut VecDeque<(u32, u64)>) -> io::Result<()> {
         let mut bytes = self.coming.values().fold(0_u64, |sum, file| sum.saturating_add(file.left + file.bytes.len() as u64));
         while let Some((place, size)) = unasked
@@ -185,10 +191,10 @@ impl Transfer {
         Ok(())
     }
 
-    /// The next bytes of a file; none at its end.
+    /// Returns the next chunk of a file, or `None` at its end.
     async fn piece(&mut self, place: u32) -> io::Result<Option<Vec<u8>>> {
-        // A client sends nothing of a file that it may not open.
-        let changed = || io::Error::other("the client cannot read it, or it changed while it was sent");
+        // A client sends no data for a file that it cannot open.
+        let changed = || io::Error::other("the client cannot read the file, or it changed during the transfer");
         loop {
             let file = self.coming.get_mut(&place).ok_or_else(changed)?;
             if !file.bytes.is_empty() {
@@ -199,23 +205,24 @@ impl Transfer {
             }
             let packet = next(&mut self.packets, DATA).await?;
             let file = self.coming.get_mut(&packet.file).ok_or_else(changed)?;
-            file.left = file.left.checked_sub(packet.data.len() as u64).ok_or_else(|| io::Error::other("a file grew while it was sent"))?;
+            file.left = file.left.checked_sub(packet.data.len() as u64).ok_or_else(|| io::Error::other("a file grew during the transfer"))?;
             file.is_over = packet.data.is_empty();
             file.bytes.extend(packet.data);
         }
     }
 }
 
-/// The next packet, which is of this kind unless the client has failed.
+/// Returns the next packet, which must have this type. Any other type means that the client has
+/// failed.
 async fn next(packets: &mut Streaming<Packet>, kind: i32) -> io::Result<Packet> {
     match packets.message().await.map_err(|status| io::Error::other(broken(status).message))? {
         Some(packet) if packet.kind == kind => Ok(packet),
-        Some(packet) => Err(io::Error::other(format!("the client cannot send its files: {}", String::from_utf8_lossy(&packet.data)))),
-        None => Err(io::Error::other("the client has stopped sending its files")),
+        Some(packet) => Err(io::Error::other(format!("the client failed to send the build context: {}", String::from_utf8_lossy(&packet.data)))),
+        None => Err(io::Error::other("the client stopped sending the build context")),
     }
 }
 
-/// What stands before the content of a file in a tar. Sockets and devices stay behind, as in every build.
+/// Returns the tar headers for a file. Sockets and devices are skipped, as in every build.
 fn header(file: &Stat) -> io::Result<Vec<u8>> {
     let kind = match file.mode & NO_FILE {
         0 if file.link.is_empty() => EntryType::Regular,
@@ -233,7 +240,7 @@ fn header(file: &Stat) -> io::Result<Vec<u8>> {
     header.set_gid(0);
     header.set_size(if has_content(file) { file.size } else { 0 });
     header.set_mtime(u64::try_from(file.changed_nanoseconds / 1_000_000_000).unwrap_or_default());
-    // The only attribute that COPY takes along.
+    // This is the only extended attribute that COPY preserves.
     if let Some(rights) = file.attributes.get("security.capability") {
         tar.append_pax_extensions([("SCHILY.xattr.security.capability", rights.as_slice())])?;
     }

@@ -1,4 +1,4 @@
-//! Services are made, changed, rolled back and removed.
+//! The endpoints that create, update, roll back and remove services.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::engine::Engine;
 use crate::swarm::{cluster, memory, spec};
 use crate::wire::{Answer, Call, Fault, reply};
 
-/// How long the leader is given to take a spec up, and how often it is asked.
+/// How long to wait for the leader to act on a new spec, and the polling interval.
 const NOTICE: Duration = Duration::from_secs(2);
 const AGAIN: Duration = Duration::from_millis(10);
 
@@ -27,7 +27,7 @@ pub(in crate::swarm) async fn create(engine: &Arc<Engine>, mut call: Call) -> An
     }
     warnings.extend(login::keep(client, call.header("x-registry-auth"), &spec.task.container.image).await);
     if spec.schedule.is_some() && call.header("user-agent").starts_with("Docker-Client") {
-        warnings.push("the job waits for its schedule: without --detach the docker command waits for ever".to_owned());
+        warnings.push("the job only runs on its schedule, so without --detach the docker command waits indefinitely".to_owned());
     }
     let request = pb::CreateServiceRequest { spec: Some((&spec).into()), request_id: request_id(), ..Default::default() };
     let made = answer(client.control().create_service(request)).await?;
@@ -39,7 +39,8 @@ pub(in crate::swarm) async fn create(engine: &Arc<Engine>, mut call: Call) -> An
 pub(in crate::swarm) async fn update(engine: &Arc<Engine>, mut call: Call) -> Answer {
     let (seen, body) = (cluster::version(&call)?, call.json().await?);
     let service = memory::one::<ServiceView>(&engine.client, &call.object).await?.service;
-    // What the managers noted since, such as how far an update is, is no reason to refuse: the caller has seen the spec.
+    // Accept any version since the spec last changed. Later status changes, such as update
+    // progress, are not conflicts.
     if !(service.spec_version.0..=service.meta.version.0).contains(&seen) {
         return Err(Fault::out_of_sequence());
     }
@@ -71,7 +72,8 @@ async fn roll_back(client: &Client, service: &Service) -> Result<Value, Fault> {
     Ok(Value::Null)
 }
 
-/// Waits a moment for what clients look at next, and only once: the run of a job that they are to follow, and the ports that were given.
+/// Briefly waits until the job run has started and the ports are allocated, because clients read
+/// these immediately and only once.
 async fn noticed(client: &Client, written: &Service) {
     let wait = async {
         let mut is_done = is_noticed(written);
@@ -80,7 +82,7 @@ async fn noticed(client: &Client, written: &Service) {
             is_done = memory::one::<ServiceView>(client, &written.id.to_string()).await.ok().is_none_or(|view| is_noticed(&view.service));
         }
     };
-    // The change is made, whatever comes of this.
+    // The change has been applied even if this times out.
     drop(timeout(NOTICE, wait).await);
 }
 

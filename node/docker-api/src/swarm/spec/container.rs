@@ -1,4 +1,4 @@
-//! Reads the container of a task template.
+//! Parses the `ContainerSpec` of a task template.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use super::mounts;
 use crate::swarm::fields::Fields;
 
 pub(super) fn read(spec: &Fields<'_>, log: &Fields<'_>) -> ContainerSpec {
-    spec.only("Isolation", &["default"], "that is for Windows");
+    spec.only("Isolation", &["default"], "this option is only for Windows");
     spec.idle::<i64>("OomScoreAdj", &[]);
     let (usual, dns, privileges) = (ContainerSpec::default(), spec.at("DNSConfig"), spec.at("Privileges"));
     let secrets = spec.each("Secrets").map(|secret| mounts::value(ValueKind::Secret, &secret));
@@ -47,11 +47,11 @@ pub(super) fn read(spec: &Fields<'_>, log: &Fields<'_>) -> ContainerSpec {
     }
 }
 
-/// A line of `/etc/hosts` has an address and any number of names.
+/// Parses an `/etc/hosts` line, which has an address and one or more names.
 fn hosts(line: &str) -> Result<Vec<String>, String> {
     match line.split_whitespace().collect::<Vec<_>>().as_slice() {
         [address, names @ ..] if !names.is_empty() => Ok(names.iter().map(|name| format!("{name}:{address}")).collect()),
-        _ => Err(format!("`{line}` is not an address with names")),
+        _ => Err(format!("`{line}` must be an address followed by host names")),
     }
 }
 
@@ -83,14 +83,15 @@ fn health(check: &Fields<'_>) -> HealthSpec {
     }
 }
 
-/// Neither AppArmor nor SELinux hold containers here: to be without them is to be as all are.
+/// Returns the protections to disable. AppArmor and SELinux are never used, so disabling them
+/// changes nothing.
 fn unguarded(privileges: &Fields<'_>) -> BTreeSet<Guard> {
-    privileges.only("CredentialSpec", &[], "that is for Windows");
+    privileges.only("CredentialSpec", &[], "this option is only for Windows");
     privileges.at("AppArmor").idle::<String>("Mode", &["disabled"]);
     let (selinux, seccomp) = (privileges.at("SELinuxContext"), privileges.at("Seccomp"));
     selinux.get::<bool>("Disable");
     ["User", "Role", "Type", "Level"].iter().for_each(|key| selinux.idle::<String>(key, &[]));
-    seccomp.only("Mode", &["default", "unconfined"], "there is one filter of system calls: use default or unconfined");
+    seccomp.only("Mode", &["default", "unconfined"], "custom seccomp profiles are not available; use default or unconfined");
     (seccomp.get::<String>("Mode") == "unconfined").then_some(Guard::Seccomp).into_iter().collect()
 }
 

@@ -1,7 +1,9 @@
-//! What a client said in other words than we would, or that is without effect here: kept in a label, and given back.
+//! Stores the values that a client spelled differently from the canonical form, or that have no
+//! effect, in a label, and returns them unchanged.
 //!
-//! Clients compare what they get with what they sent, as `--constraint-rm` does. Anybody who writes a service can write the label, and another
-//! command may have changed the spec since. So nothing is given back that would read as another spec.
+//! Clients compare the response with what they sent, as `--constraint-rm` does. But anyone who can
+//! write a service can write the label, and another command may have changed the spec since. A
+//! value is therefore only returned if the result still parses to the same spec.
 
 use std::collections::BTreeMap;
 
@@ -12,27 +14,28 @@ use super::{translate, written};
 use crate::network::mode_of;
 use crate::swarm::fields::is_zero;
 
-/// Its value is JSON: the client's values, by their paths.
+/// The label's value is a JSON object that maps paths to the client's values.
 pub(super) const LABEL: &str = "cluster.docker.given";
-/// Most values, and most steps of a path.
+/// The maximum number of values, and the maximum depth of a path.
 const VALUES: usize = 256;
 const DEPTH: usize = 10;
-/// Most values that are tried one by one, where they do not fit together.
+/// The maximum number of values that are checked individually if they are not valid together.
 const TRIED: usize = 32;
 
 type Kept = BTreeMap<String, Value>;
 
-/// The label for a spec that was made of a body; none where we would say the same.
+/// Returns the label value for a spec that was parsed from `body`, or `None` if the body matches
+/// the canonical form.
 pub(super) fn label(body: &Value, spec: &ServiceSpec) -> Option<String> {
     let (ours, mut kept) = (written(spec), Kept::new());
     differences(body, &ours, "", &mut kept);
-    // Networks are given back by their ids, as docker does.
+    // Networks are returned by ID, as in Docker.
     let is_network = |path: &str| path.starts_with("/TaskTemplate/Networks/") && path.ends_with("/Target");
     kept.retain(|path, value| !is_network(path) || value.as_str().and_then(mode_of).is_some());
     serde_json::to_string(&Some(harmless(&ours, kept)).filter(|kept| !kept.is_empty())?).ok()
 }
 
-/// Docker's JSON of a spec, in the words of the client who wrote it.
+/// Returns the Docker JSON of a spec, with the client's original values restored.
 pub(super) fn given_back(spec: &ServiceSpec) -> Value {
     let ours = written(spec);
     let Some(kept) = spec.labels.get(LABEL).and_then(|label| serde_json::from_str(label).ok()) else { return ours };
@@ -56,15 +59,15 @@ fn differences(theirs: &Value, ours: &Value, path: &str, kept: &mut Kept) {
     }
 }
 
-/// A key as an object has it.
+/// Returns `key` as it is spelled in the object, ignoring case.
 fn spelled(fields: &Map<String, Value>, key: &str) -> Option<String> {
     fields.get_key_value(key).map(|(key, _)| key).or_else(|| fields.keys().find(|has| has.eq_ignore_ascii_case(key))).cloned()
 }
 
-/// Those that do not change what our JSON means.
+/// Keeps only the values that do not change the meaning of the canonical JSON.
 fn harmless(ours: &Value, mut kept: Kept) -> Kept {
     let meaning = |json: &Value| translate(json, &[]).ok().filter(|read| read.unknown.is_empty()).map(|read| read.made);
-    // Go takes some other letters for those of ASCII, and would read a key that we do not.
+    // Go folds some non-ASCII letters to ASCII, so it could match a key that this parser does not.
     kept.retain(|path, value| path.is_ascii() && value.to_string().is_ascii() && path.split('/').count() <= DEPTH);
     let Some(meant) = Some(ours).filter(|_| (1..=VALUES).contains(&kept.len())).and_then(meaning) else { return Kept::new() };
     let fits = |kept: &Kept| with(ours, kept).as_ref().and_then(meaning).as_ref() == Some(&meant);
@@ -75,7 +78,7 @@ fn harmless(ours: &Value, mut kept: Kept) -> Kept {
     if fits(&single) { single } else { Kept::new() }
 }
 
-/// None when a path leads nowhere.
+/// Applies the values to the JSON. Returns `None` if a path cannot be resolved.
 fn with(ours: &Value, kept: &Kept) -> Option<Value> {
     let mut json = ours.clone();
     for (path, value) in kept {

@@ -1,4 +1,4 @@
-//! Reads what a container gets as files: mounts, secrets and configs.
+//! Parses a container's mounts, secrets and configs.
 
 use cluster_types::{Mount, MountKind, ValueKind, ValueMount, VolumeMount};
 
@@ -6,7 +6,7 @@ use crate::swarm::fields::Fields;
 
 pub(super) fn mount(mount: &Fields<'_>) -> Mount {
     mount.only("Type", &["bind", "volume", "tmpfs"], "use bind, volume or tmpfs");
-    // It means something on a Mac alone.
+    // This field only has an effect on macOS.
     mount.get::<String>("Consistency");
     let kind = match mount.get::<String>("Type").as_str() {
         "volume" => MountKind::Volume(volume(mount.get("Source"), &mount.at("VolumeOptions"))),
@@ -18,7 +18,7 @@ pub(super) fn mount(mount: &Fields<'_>) -> Mount {
 
 fn bind(source: String, options: &Fields<'_>) -> MountKind {
     options.idle::<String>("Propagation", &["rprivate"]);
-    options.only("NonRecursive", &[], "what is mounted below the source comes with it; leave it out");
+    options.only("NonRecursive", &[], "bind mounts are always recursive; omit it");
     ["CreateMountpoint", "ReadOnlyNonRecursive", "ReadOnlyForceRecursive"].iter().for_each(|key| options.idle::<bool>(key, &[]));
     MountKind::Bind { source }
 }
@@ -26,7 +26,7 @@ fn bind(source: String, options: &Fields<'_>) -> MountKind {
 fn volume(name: String, options: &Fields<'_>) -> VolumeMount {
     options.only("Subpath", &[], "mount the whole volume");
     let driver = options.at("DriverConfig");
-    driver.only("Name", &["local"], "the one driver of volumes is local, which also mounts NFS and CIFS");
+    driver.only("Name", &["local"], "the only volume driver is local, which can also mount NFS and CIFS");
     VolumeMount { name, no_copy: options.get("NoCopy"), options: driver.get("Options"), labels: options.get("Labels") }
 }
 
@@ -35,11 +35,11 @@ fn tmpfs(options: &Fields<'_>) -> MountKind {
     MountKind::Tmpfs { size: options.said("SizeBytes"), mode: options.said("Mode") }
 }
 
-/// The newest version of a secret or config.
+/// Parses a secret or config reference, which selects the newest version.
 pub(super) fn value(kind: ValueKind, reference: &Fields<'_>) -> ValueMount {
     let (noun, file) = (kind.noun(), reference.at("File"));
     if reference.at("Runtime").is_there() {
-        reference.refuse("Runtime", "that is for Windows");
+        reference.refuse("Runtime", "this option is only for Windows");
     }
     let name: String = reference.get(&format!("{noun}Name"));
     let usual = ValueMount::newest(kind, &name, &file.said("Name").unwrap_or_else(|| name.clone()));

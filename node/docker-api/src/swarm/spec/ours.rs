@@ -1,4 +1,5 @@
-//! What a spec has here and docker has no field for: it stays through an update, and labels set it.
+//! Service settings that Docker has no fields for. They are preserved across updates and can be set
+//! with labels.
 
 use cluster_client::spec::value;
 use cluster_types::{
@@ -9,10 +10,11 @@ use serde::de::DeserializeOwned;
 
 use crate::wire::Fault;
 
-/// Sets a field from the text of a label. The empty text is its default.
+/// Sets a field from a label's value. An empty value resets it to the default.
 type Set = fn(&mut ServiceSpec, &str) -> Result<(), String>;
 
-/// The labels of a service that set something, in the syntax of the flags with their names. Lists have `;` between their items.
+/// The service labels that set a field, in the syntax of the flag with the same name. List items
+/// are separated by `;`.
 const LABELS: [(&str, Set); 12] = [
     ("cluster.route", |spec, text| {
         spec.routes.retain(|route| route.label.is_some());
@@ -43,7 +45,7 @@ const LABELS: [(&str, Set); 12] = [
     ("cluster.on-node-lost", |spec, text| optional(text, value::node_loss).map(|rule| spec.task.on_node_lost = rule.unwrap_or_default())),
     ("cluster.affinity", |spec, text| list(text, str::parse).map(|all| spec.task.placement.affinities = all)),
     ("cluster.auto-rebalance", |spec, text| {
-        let is_on = optional(text, |text| text.parse().map_err(|_| "write true or false".to_owned()))?;
+        let is_on = optional(text, |text| text.parse().map_err(|_| "expected true or false".to_owned()))?;
         spec.task.placement.auto_rebalance = is_on.unwrap_or_default();
         Ok(())
     }),
@@ -53,10 +55,11 @@ const LABELS: [(&str, Set); 12] = [
         optional(text, value::duration).map(|deadline| spec.update.progress_deadline = deadline.unwrap_or(usual))
     }),
 ];
-/// Zone of a schedule that names none.
+/// The time zone of a schedule that does not specify one.
 const ZONE: &str = "UTC";
 
-/// Does what the labels say that are new, other or gone. One that is as it was leaves what another command has set since.
+/// Applies the labels that were added, changed or removed. An unchanged label does not override a
+/// value that another command has set since.
 pub(super) fn obey_labels(old: Option<&ServiceSpec>, spec: &mut ServiceSpec) -> Result<(), Fault> {
     for (label, set) in LABELS {
         let text = spec.labels.get(label).cloned();
@@ -79,25 +82,26 @@ fn word<T: DeserializeOwned + Default>(text: &str) -> Result<T, String> {
     optional(text, |text| serde_json::from_value(text.into()).map_err(|error| error.to_string())).map(Option::unwrap_or_default)
 }
 
-/// Sets a part of what another label makes.
+/// Sets a field of a setting that another label must have created.
 fn part<T>(whole: &mut Option<T>, text: &str, label: &str, set: impl FnOnce(&mut T)) -> Result<(), String> {
-    whole.as_mut().map(set).or(text.is_empty().then_some(())).ok_or_else(|| format!("means nothing without {label}"))
+    whole.as_mut().map(set).or(text.is_empty().then_some(())).ok_or_else(|| format!("requires the label {label}"))
 }
 
-/// `db`, or `db:healthy`.
+/// Parses a dependency such as `db` or `db:healthy`.
 fn dependency(text: &str) -> Result<Dependency, String> {
     let (service, condition) = text.split_once(':').unwrap_or((text, ""));
     Ok(Dependency { service: service.to_owned(), condition: word(condition)? })
 }
 
-/// Leaves of a container what docker has fields for.
+/// Removes the container settings that Docker has no fields for.
 pub(super) fn hide(container: &mut ContainerSpec) {
     let without = container.isolation.without.iter().copied().filter(|guard| *guard == Guard::Seccomp).collect();
     (container.readiness, container.domain, container.isolation) = (None, None, Isolation { without, ..Isolation::default() });
     container.values.retain(|value| !value.fills);
 }
 
-/// Gives a spec what only the one that it replaces can say. `echo` is what that one reads as when a client sends it back.
+/// Copies the settings that Docker cannot express from `old` into `spec`. `echo` is the result of
+/// parsing the Docker JSON of `old` unchanged.
 pub(super) fn carry_over(old: &ServiceSpec, echo: &ServiceSpec, spec: &mut ServiceSpec) {
     if spec.name.is_empty() {
         spec.name.clone_from(&old.name);
@@ -113,13 +117,13 @@ pub(super) fn carry_over(old: &ServiceSpec, echo: &ServiceSpec, spec: &mut Servi
     } else {
         spec.ports.iter_mut().for_each(|port| port.address = address(port, &old.ports));
     }
-    // The docker command sorts these with every update. That is no reason to replace tasks.
+    // The Docker CLI sorts these on every update, which must not cause tasks to be replaced.
     keep_order(&echo.task.container.mounts, &mut spec.task.container.mounts);
     keep_order(&echo.task.container.ulimits, &mut spec.task.container.ulimits);
     if spec.task == echo.task {
         spec.task.clone_from(&old.task);
     } else {
-        // Canaries are of one update.
+        // Canary settings only apply to one update.
         spec.update = spec.update.with_canaries_of(UpdateConfig::default());
         task(&old.task, &echo.task, &mut spec.task);
     }
@@ -131,7 +135,8 @@ fn keep_order<T: PartialEq + Clone>(old: &[T], new: &mut [T]) {
     }
 }
 
-/// A port that was open at one address alone must not open to all because its number changes.
+/// Returns a port's previous host address, so that a port that was bound to one address is not
+/// exposed on all when its number changes.
 fn address(port: &PublishedPort, old: &[PublishedPort]) -> Option<std::net::Ipv4Addr> {
     let alike = || old.iter().filter(|old| (old.protocol, old.mode) == (port.protocol, port.mode));
     let same = alike().find(|old| (old.target, old.published) == (port.target, port.published));
@@ -158,7 +163,7 @@ fn container(old: &ContainerSpec, container: &mut ContainerSpec) {
     let mut without = std::mem::take(&mut container.isolation.without);
     without.extend(old.isolation.without.iter().filter(|guard| **guard != Guard::Seccomp));
     container.isolation = Isolation { without, ..old.isolation.clone() };
-    // Docker cannot say that the image's entrypoint is dropped.
+    // Docker's format cannot express that the image's entrypoint is cleared.
     container.command = container.command.take().or_else(|| old.command.clone().filter(Vec::is_empty));
     for value in &mut container.values {
         value.number = old.values.iter().find(|old| old.object == value.object).map_or(0, |old| old.number);

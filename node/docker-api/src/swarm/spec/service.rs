@@ -1,4 +1,4 @@
-//! Reads a service and its task template, all but the container.
+//! Parses a service spec and its task template, except for the container.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ pub(super) fn read(spec: &Fields<'_>, networks: &[NetworkView]) -> ServiceSpec {
     let mut labels: BTreeMap<String, String> = spec.get("Labels");
     labels.remove(kept::LABEL);
     let mut task = task(&template);
-    // Old clients name the networks beside the template.
+    // Old clients put the networks next to the template instead of inside it.
     let has_networks = template.each("Networks").next().is_some();
     if has_networks {
         spec.given::<Vec<serde_json::Value>>("Networks");
@@ -57,9 +57,9 @@ fn update(config: &Fields<'_>) -> UpdateConfig {
     let usual = UpdateConfig::default();
     let share = config.get::<f64>("MaxFailureRatio");
     if !(0.0..=1.0).contains(&share) {
-        config.wrong("MaxFailureRatio", "is no share: use 0 to 1");
+        config.wrong("MaxFailureRatio", "must be between 0 and 1");
     }
-    #[expect(clippy::cast_possible_truncation, reason = "between 0 and 1000, or refused")]
+    #[expect(clippy::cast_possible_truncation, reason = "values outside 0 to 1000 are rejected")]
     let max_failure_ratio = Ratio((share * 1_000.0).round() as u32);
     UpdateConfig {
         parallelism: if config.is_there() { config.get("Parallelism") } else { usual.parallelism },
@@ -76,7 +76,7 @@ fn published(port: &Fields<'_>) -> PublishedPort {
     if port.get::<String>("Protocol") == "sctp" {
         port.refuse("Protocol", "use tcp or udp");
     }
-    // It is for people alone.
+    // The port name is only informational.
     port.get::<String>("Name");
     PublishedPort {
         target: port.get("TargetPort"),
@@ -88,12 +88,12 @@ fn published(port: &Fields<'_>) -> PublishedPort {
 }
 
 fn task(template: &Fields<'_>) -> TaskSpec {
-    template.only("Runtime", &["container"], "tasks are containers; there are no plugins");
+    template.only("Runtime", &["container"], "only container tasks are available, not plugins");
     let resources = template.at("Resources");
     ["SwapBytes", "MemorySwappiness"].iter().for_each(|key| resources.idle::<i64>(key, &[]));
     let (most, least) = (resources.at("Limits"), resources.at("Reservations"));
     let need = |need: Fields<'_>| {
-        need.only("NamedResourceSpec", &[], "ask for a number of a kind");
+        need.only("NamedResourceSpec", &[], "request a count with DiscreteResourceSpec");
         (need.at("DiscreteResourceSpec").get("Kind"), need.at("DiscreteResourceSpec").get("Value"))
     };
     TaskSpec {
@@ -125,7 +125,8 @@ fn restart(policy: &Fields<'_>) -> RestartPolicy {
 }
 
 fn placement(placement: &Fields<'_>) -> Placement {
-    // Clients send all that an image is made for: variants of one processor again and again.
+    // Remove duplicates, because clients send every platform of an image, including several
+    // variants of one architecture.
     let mut platforms = Vec::new();
     for platform in placement.each("Platforms").map(|platform| Platform { os: platform.get("OS"), arch: platform.get("Architecture") }) {
         if platform != Platform::default() && platforms.len() <= limits::PLACEMENT_TERMS && !platforms.contains(&platform) {
@@ -149,7 +150,7 @@ fn attach(task: &mut TaskSpec, attachment: &Fields<'_>, networks: &[NetworkView]
         ("host", _) => NetworkMode::Host,
         ("none", _) => NetworkMode::None,
         _ => {
-            let found = find(&target, networks).ok_or_else(|| format!("network {target} not found among those of the swarm"));
+            let found = find(&target, networks).ok_or_else(|| format!("network {target} not found in the swarm"));
             let (network, aliases) = (attachment.sound("Target", found), attachment.get("Aliases"));
             return task.networks.extend(network.map(|network| NetworkAttachment { network, aliases, address: None }));
         }
@@ -157,7 +158,7 @@ fn attach(task: &mut TaskSpec, attachment: &Fields<'_>, networks: &[NetworkView]
     attachment.idle::<Vec<String>>("Aliases", &[]);
 }
 
-/// By its name, its id, or the beginning of that.
+/// Finds a network by name, ID or unique ID prefix.
 fn find(target: &str, networks: &[NetworkView]) -> Option<NetworkId> {
     let by_name = networks.iter().find(|view| view.name() == target).map(|view| view.network.id);
     let mut alike = networks.iter().map(|view| view.network.id).filter(|id| !target.is_empty() && id.to_string().starts_with(target));

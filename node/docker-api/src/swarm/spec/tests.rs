@@ -1,4 +1,4 @@
-//! A spec goes to a client and comes back.
+//! Tests that a spec survives the round trip through a Docker client.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use cluster_types::{
 
 use super::*;
 
-/// With all that docker has no word for.
+/// Returns a spec that uses all the settings that Docker lacks.
 fn native() -> ServiceSpec {
     let mut spec = ServiceSpec { name: "web".into(), routes: vec!["https://shop.example".parse().unwrap()], ..ServiceSpec::default() };
     spec.depends_on = vec![Dependency { service: "db".into(), condition: Default::default() }];
@@ -91,8 +91,8 @@ fn a_client_gets_its_own_words_back_and_is_told_what_has_no_effect() {
         assert_eq!(back["TaskTemplate"].pointer(&format!("/{path}")), given["TaskTemplate"].pointer(&format!("/{path}")), "{path}");
     }
     assert_eq!((&back["UpdateConfig"]["Delay"], &back["Labels"]), (&json!(5), &json!({})));
-    let idle = "kept, but without effect here: TaskTemplate.ContainerSpec.OomScoreAdj, TaskTemplate.Networks[0].DriverOpts";
-    assert_eq!(warnings, [idle, "not known here, and left out: TaskTemplate.ContainerSpec.Novel"]);
+    let idle = "kept in the spec but ignored: TaskTemplate.ContainerSpec.OomScoreAdj, TaskTemplate.Networks[0].DriverOpts";
+    assert_eq!(warnings, [idle, "unknown fields were dropped: TaskTemplate.ContainerSpec.Novel"]);
 }
 
 #[test]

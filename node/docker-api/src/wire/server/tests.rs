@@ -1,4 +1,4 @@
-//! The wire as a stranger meets it, with endpoints of the tests' own.
+//! Tests the HTTP layer with raw, untrusted input, using stub endpoints.
 
 use std::sync::Mutex;
 
@@ -9,13 +9,13 @@ use tokio::time::sleep;
 
 use super::*;
 
-/// What takes longer hangs.
+/// An operation that takes longer than this is considered hung.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Longer than a head may take.
+/// A delay that exceeds the header timeout.
 const REST: Duration = Duration::from_millis(1200);
 const PING: &[u8] = b"GET /ping HTTP/1.1\r\nHost: d\r\n\r\n";
 
-/// A client's end, and `gone` of each of its calls.
+/// Returns the client's end of a connection, and a channel with the `gone` token of each request.
 fn connect() -> (UnixStream, mpsc::UnboundedReceiver<CancellationToken>) {
     let ((client, server), (calls, called)) = (UnixStream::pair().unwrap(), mpsc::unbounded_channel());
     let hangups = Hangups::new().unwrap();
@@ -49,7 +49,7 @@ async fn endpoint(mut call: Call) -> Answer {
     }
 }
 
-/// What comes, up to a text.
+/// Reads until the received text ends with `end`.
 async fn hear(client: &mut UnixStream, end: &str) -> String {
     let mut heard = String::new();
     while !heard.ends_with(end) {
@@ -81,7 +81,7 @@ async fn malformed_huge_and_half_sent_requests_get_a_400_and_the_door() {
         let mut client = connect().0;
         client.write_all(PING).await.unwrap();
         hear(&mut client, "pong").await;
-        // The daemon may have heard enough.
+        // The server may close the connection before the whole request is written.
         drop(client.write_all(request.as_bytes()).await);
         if closes {
             drop(client.shutdown().await);
@@ -122,7 +122,7 @@ async fn a_connection_may_rest_before_and_after_any_request() {
     futures::future::join_all(tries).await;
 }
 
-/// Go's client sends a head and its body one after the other.
+/// Go's client sends the headers and the body separately.
 #[tokio::test]
 async fn a_body_may_come_after_its_answer() {
     let mut client = connect().0;
