@@ -1,6 +1,11 @@
-//! Placement decisions per second: 100,000 waiting tasks on 1,000 nodes (docs/performance.md P6), as one service, a hundred or a thousand;
-//! what a whole pass costs that places them, with their addresses; what one costs when a single task of a full cluster has ended, or a
-//! single one is made; what an explanation and a preview cost; and what a node's network view costs, and what it fetches ahead. Figures are CPU time.
+//! Scheduler benchmarks, measured in CPU time:
+//!
+//! - placement decisions per second for 100,000 pending tasks on 1,000 nodes, as 1, 100 or 1,000
+//!   services;
+//! - a whole pass that schedules them, including their addresses;
+//! - a pass on a full cluster after a single task has exited or been created;
+//! - a scheduling explanation and a preview;
+//! - a node's network view and the prefetch plan.
 
 #![expect(clippy::expect_used, reason = "a benchmark that cannot set up its cluster has nothing to measure")]
 
@@ -29,13 +34,14 @@ const NODES: u128 = 1_000;
 const TASKS: u64 = 100_000;
 const NOW: Timestamp = Timestamp(1_000_000);
 
-/// Time on a processor: machines that run this are shared. From the scheduler's statistics, as of the last tick.
+/// Measures CPU time, because benchmark machines are shared. It is read from the kernel's scheduler
+/// statistics, as of the last tick.
 struct CpuTime;
 
 impl CpuTime {
     fn now() -> Duration {
         let statistics = std::fs::read_to_string("/proc/thread-self/schedstat").expect("the kernel keeps scheduler statistics");
-        let nanos = statistics.split(' ').next().and_then(|first| first.parse().ok()).expect("it begins with nanoseconds");
+        let nanos = statistics.split(' ').next().and_then(|first| first.parse().ok()).expect("the first field is the time in nanoseconds");
         Duration::from_nanos(nanos)
     }
 }
@@ -105,12 +111,12 @@ fn create(number: u64, spec: ServiceSpec) -> Change {
     Change::Create(Object::Service(Arc::new(Service::new(id, spec, Author::default()))))
 }
 
-/// With everything that makes placing dear.
+/// Returns a spec with every feature that makes scheduling expensive.
 fn choosy(number: u64, replicas: u64) -> ServiceSpec {
     let mut spec = spec(number, replicas);
     let wishes = ["service!=service-2", "node.labels.rack==7:20", "node.labels.zone!=1"];
     spec.task.placement.preferences = ["node.labels.zone", "node.labels.rack"].map(str::to_owned).to_vec();
-    spec.task.placement.affinities = wishes.map(|wish| wish.parse().expect("it is one")).to_vec();
+    spec.task.placement.affinities = wishes.map(|wish| wish.parse().expect("the affinity is valid")).to_vec();
     spec.task.generic.insert("gpu".to_owned(), 1);
     spec
 }
@@ -135,15 +141,15 @@ fn spec(number: u64, replicas: u64) -> ServiceSpec {
     }
 }
 
-/// Tasks of a service that wait for a node.
+/// Returns the changes that create a service's pending tasks.
 fn tasks(state: &State, number: u64, replicas: u64) -> Vec<Change> {
-    let service = Arc::clone(state.view().service(ServiceId::from_bits(u128::from(number))).expect("made before"));
+    let service = Arc::clone(state.view().service(ServiceId::from_bits(u128::from(number))).expect("the service was created earlier"));
     let mut ids = IdStream::new(number, u128::from(state.index().0));
     let task = |slot| Task::new(ids.next_id(), service.id, service.spec_version, slot);
     (1..=replicas).map(task).map(|task| Change::Create(Object::Task(Arc::new(task)))).collect()
 }
 
-/// The cluster itself with its default network.
+/// Returns the changes that create the cluster and its default network.
 fn beginning() -> Vec<Change> {
     let (meta, network, secret) = (Meta::default(), NetworkPool::standard(), JoinSecret { words: [1, 2], expires: None });
     let cluster = Cluster {
@@ -190,7 +196,7 @@ fn presence(view: &View) -> Presence {
     Presence { leader_since: NOW, sessions: view.nodes().map(|node| (node.id, NOW)).collect(), grace: Duration::from_secs(3) }
 }
 
-/// All tasks run.
+/// Returns a cluster in which all tasks are running.
 fn running(services: u64) -> State {
     let mut state = cluster(services);
     let view = state.view();
@@ -202,16 +208,17 @@ fn running(services: u64) -> State {
     state
 }
 
-/// One task has just ended.
+/// Fails one task and returns the dirty set.
 fn end_one(state: &mut State) -> Dirty {
     let task = state.view().tasks().next().cloned().expect("there are tasks");
     let mut dirty = Dirty::default();
-    let failed = TaskStep::report(task.node.expect("it runs"), TaskState::Failed, NOW, "", None);
+    let failed = TaskStep::report(task.node.expect("the task has a node"), TaskState::Failed, NOW, "", None);
     apply(state, &mut dirty, vec![Change::Task(task.id, failed)]);
     dirty
 }
 
-/// A choosy service of one task, where another has 2,000 and with them a quarter of all generic resources.
+/// Adds a constrained service with one task, next to another whose 2,000 tasks use a quarter of all
+/// generic resources.
 fn beside_2000(running: &State) -> (State, Dirty) {
     let (mut state, mut dirty) = (running.clone(), Dirty::default());
     apply(&mut state, &mut dirty, vec![create(1_001, choosy(1_001, 2_000))]);
@@ -259,7 +266,7 @@ fn passes(bench: &mut Criterion<CpuTime>) {
     group.finish();
 }
 
-/// What users ask for now and then.
+/// Benchmarks the occasional queries that users make.
 fn questions(bench: &mut Criterion<CpuTime>) {
     let mut group = bench.benchmark_group("questions");
     group.sample_size(10).measurement_time(Duration::from_secs(5));
@@ -288,12 +295,12 @@ fn views(bench: &mut Criterion<CpuTime>) {
     group.finish();
 }
 
-/// What each entry costs that touches a service of 5,000 tasks while it is updated.
+/// Benchmarks the cost of each log entry that touches a 5,000-task service during its update.
 fn ahead(bench: &mut Criterion<CpuTime>) {
     let mut group = bench.benchmark_group("ahead");
     group.sample_size(10).measurement_time(Duration::from_secs(5));
     let (mut state, mut dirty) = (running(20), Dirty::default());
-    let mut service = Service::clone(state.view().service(ServiceId::from_bits(1)).expect("made before"));
+    let mut service = Service::clone(state.view().service(ServiceId::from_bits(1)).expect("the service was created earlier"));
     let expect = service.meta.version;
     Arc::make_mut(&mut service.spec).task.container.image = format!("web@sha256:{}", "b".repeat(64));
     apply(&mut state, &mut dirty, vec![Change::Update { object: Object::Service(Arc::new(service)), expect }]);
@@ -304,7 +311,7 @@ fn ahead(bench: &mut Criterion<CpuTime>) {
     let events = state.apply(index, &entry).events;
     let view = state.view();
     let mut ahead = Ahead::of(&view);
-    assert!((1..=NODES).any(|node| !ahead.wanted(NodeId::from_bits(node)).is_empty()), "nobody fetches anything");
+    assert!((1..=NODES).any(|node| !ahead.wanted(NodeId::from_bits(node)).is_empty()), "no node prefetches the image");
     group.bench_function("entry_in_an_update_of_5000", |bench| bench.iter(|| black_box(ahead.follow(&view, &events))));
     group.finish();
 }

@@ -1,55 +1,58 @@
-//! Whether a session may open for a node that has, or had, another one: tells an agent that came back from two machines with one identity
-//! (failures D10). The dispatcher's registry of sessions calls it.
+//! Admission of agent sessions: distinguishes a reconnecting agent from two machines that share one
+//! node identity. Called by the dispatcher's session registry.
 //!
-//! An agent makes a nonce at each start, a machine a boot id. A new nonce from the same boot is a restarted agent: it replaces the old
-//! session. From another boot it is a machine that rebooted, or a copy of it: the old session, when it was just heard from, decides. A nonce
-//! that was replaced does not come back by itself: whoever shows it runs beside its successor.
+//! An agent generates a nonce each time it starts, and a machine has a new boot ID after each boot.
+//! A new nonce with the same boot ID is a restarted agent, which replaces the old session. A
+//! different boot ID is either a rebooted machine or a clone, so it is rejected if the old session
+//! was recently active. A replaced nonce never returns in normal operation: an agent that presents
+//! it is running alongside its replacement.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use cluster_types::Timestamp;
 
-/// Nonces remembered for each node.
+/// The number of replaced nonces remembered per node.
 const REMEMBERED: usize = 16;
 
-/// Who an agent says it is, in its first message.
+/// The identity that an agent presents in its first message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Arrival {
-    /// Made at each start of the agent.
+    /// Generated each time the agent starts.
     pub nonce: String,
-    /// Made at each start of the machine.
+    /// The boot ID, which changes each time the machine starts.
     pub boot: String,
 }
 
-/// The session that a node has.
+/// A node's current session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Present {
-    /// Who opened it.
+    /// The agent that opened the session.
     pub arrival: Arrival,
-    /// When its last message came.
+    /// The time of the session's last message.
     pub heard: Timestamp,
 }
 
-/// What is to be done with an arrival.
+/// Whether to accept a new session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// Open the session; the node's old one, if any, ends.
+    /// Accept the session and close the node's previous session, if any.
     Open,
-    /// Refuse: another machine holds a live session of this identity.
+    /// Reject: another machine has a live session with this identity.
     Copied,
-    /// Refuse: a later start of this agent, or a copy of its machine, took its place.
+    /// Reject: this agent was replaced by a later instance or by a clone of its machine.
     Replaced,
 }
 
-/// The nonces of a node that others took the place of.
+/// The nonces of a node's replaced agent instances.
 #[derive(Debug, Clone, Default)]
 pub struct Nonces {
     replaced: VecDeque<String>,
 }
 
 impl Nonces {
-    /// Judges an arrival. `silence` is how long a session that lives may say nothing.
+    /// Decides whether to accept a new session. A session counts as live until it has sent no
+    /// message for `silence`.
     #[must_use]
     pub fn judge(&self, present: Option<&Present>, arrival: &Arrival, silence: Duration, now: Timestamp) -> Verdict {
         if self.replaced.contains(&arrival.nonce) {
@@ -60,7 +63,7 @@ impl Nonces {
         if lives && present.arrival.boot != arrival.boot { Verdict::Copied } else { Verdict::Open }
     }
 
-    /// A session with another nonce took the place of this one's.
+    /// Records that the session with this nonce was replaced by a session with another nonce.
     pub fn replace(&mut self, nonce: String) {
         self.replaced.push_back(nonce);
         if self.replaced.len() > REMEMBERED {

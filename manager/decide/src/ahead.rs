@@ -1,8 +1,11 @@
-//! Which images nodes fetch ahead: while a service is updated, the nodes whose tasks are replaced next get the new image before it is their
-//! turn, so that a slow download does not stretch the update. Called by the dispatcher, which tells the nodes.
+//! Image prefetching. During a service update, the nodes whose tasks are replaced next pull the new
+//! image early, so that slow downloads do not prolong the update. Called by the dispatcher, which
+//! sends the requests to the nodes.
 //!
-//! Only those of the next few batches: a thousand nodes must not ask for a gigabyte at the same time. Nothing of it is in the state, so any
-//! leader says the same. That a copy fails is no matter of the update: the task that needs the image says why when it comes.
+//! Only the nodes of the next few batches prefetch, so that a thousand nodes do not download a
+//! gigabyte at the same time. The plan is derived from the state and is not stored, so every leader
+//! computes the same plan. A failed prefetch does not affect the update: the task that needs the
+//! image reports the error later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,17 +18,18 @@ use cluster_types::{
 use crate::slots::{Place, Slot, Slots};
 use crate::{constraint, rollout};
 
-/// So many batches are looked ahead …
+/// The number of upcoming batches whose nodes prefetch the image.
 const BATCHES: usize = 3;
-/// … and to at least so many nodes.
+/// The lookahead is extended until it covers at least this many nodes.
 const NODES: usize = 5;
 
-/// What all nodes are told, by the services that are updated. One writer lets it follow the events.
+/// The images to prefetch, by updating service and node. A single writer keeps it current by
+/// applying events.
 #[derive(Debug, Default)]
 pub struct Ahead(BTreeMap<ServiceId, BTreeMap<NodeId, Arc<ImageAhead>>>);
 
 impl Ahead {
-    /// That of a state.
+    /// Computes the plan for a view.
     #[must_use]
     pub fn of(view: &View) -> Self {
         let mut ahead = Self::default();
@@ -33,13 +37,14 @@ impl Ahead {
         ahead
     }
 
-    /// What a node is to fetch now.
+    /// Returns the images that a node should prefetch now.
     #[must_use]
     pub fn wanted(&self, node: NodeId) -> Items<ImageAhead> {
         self.0.values().filter_map(|told| told.get(&node)).map(|image| (image.key(), Arc::clone(image))).collect()
     }
 
-    /// Takes in what happened. The nodes that are to hear something else than before. `view` shows at least these events.
+    /// Applies events and returns the nodes whose prefetch list changed. `view` must include these
+    /// events.
     pub fn follow(&mut self, view: &View, events: &[Event]) -> BTreeSet<NodeId> {
         let services: BTreeSet<ServiceId> = events.iter().flat_map(|event| concerned(view, event)).collect();
         services.into_iter().flat_map(|service| self.look_at(view, service)).collect()
@@ -59,7 +64,7 @@ impl Ahead {
     }
 }
 
-/// The services whose updates an event may change.
+/// Returns the services whose prefetch plan an event may change.
 fn concerned(view: &View, event: &Event) -> Vec<ServiceId> {
     match &event.object {
         Object::Service(service) => vec![service.id],
@@ -72,7 +77,8 @@ fn concerned(view: &View, event: &Event) -> Vec<ServiceId> {
     }
 }
 
-/// All that is asked of a task that changes with time: most reports change none of it.
+/// Returns the mutable parts of a task that affect prefetching. Most status reports change none of
+/// them.
 fn what_counts(task: &Task) -> Option<(Option<NodeId>, bool, bool)> {
     let state = task.status.state;
     task.is_wanted().then_some((task.node, state >= TaskState::Ready, state == TaskState::Running))
@@ -95,7 +101,8 @@ fn of_service(view: &View, service: &Service) -> BTreeMap<NodeId, Arc<ImageAhead
     nodes.into_iter().map(|node| (node, Arc::clone(&image))).collect()
 }
 
-/// The nodes with new tasks that have not got the image yet, and those of places that wait for their turn, with what decides about it.
+/// Returns the nodes whose new task has not pulled the image yet, and the nodes of slots that are
+/// still to be updated, with their sort keys.
 fn places(view: &View, service: &Service) -> (Vec<NodeId>, Vec<(bool, Place, NodeId)>) {
     let mut known: BTreeMap<Version, bool> = BTreeMap::new();
     let image = &service.spec.task.container.image;
@@ -123,12 +130,14 @@ fn nodes_of(slot: Slot<'_>) -> impl Iterator<Item = NodeId> {
     slot.wanted().filter_map(|task| task.node)
 }
 
-/// An update takes on first what does not run.
+/// Returns whether a task of the slot is running. An update replaces slots without a running task
+/// first.
 fn runs(slot: Slot<'_>) -> bool {
     slot.wanted().any(|task| task.status.state == TaskState::Running)
 }
 
-/// Whether the next task may be on a node, which may be out of touch for a moment.
+/// Returns whether the node could run the service's next task. A briefly disconnected node still
+/// qualifies.
 fn may_run(node: &Node, service: &Service) -> bool {
     let is_open = node.spec.availability == Availability::Active && node.status.state != NodeState::Down;
     is_open && constraint::belongs(node, &service.spec.task.placement)

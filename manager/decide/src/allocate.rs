@@ -1,7 +1,8 @@
-//! What the cluster gives out of its own: numbers to nodes, addresses and ingress ports to services, and blocks to whoever needs addresses.
+//! The allocator: assigns node numbers, service VIPs, ingress ports and address blocks.
 //!
-//! Tasks get their addresses together with their node, from schedule, out of the same [`pools`]. What is given stays: nothing moves while
-//! its holder wants it. Whether a wish makes sense was judged before, by `validate`; what cannot be had is said in the service's endpoint.
+//! The scheduler allocates task addresses from the same [`pools`] when it assigns a node.
+//! Allocations are stable for as long as their holder needs them. Specs were already checked by
+//! `validate`; allocation failures are reported in the service's endpoint.
 
 mod blocks;
 mod endpoints;
@@ -11,7 +12,8 @@ pub(crate) mod ports;
 
 use crate::draft::Draft;
 
-/// Looks at nodes without a number, at blocks of nodes that are gone, and at services that changed or lack something.
+/// Processes nodes without a number, blocks of removed nodes, and services that changed or have a
+/// pending allocation.
 pub(crate) fn step(draft: &mut Draft<'_>) {
     numbers::give(draft);
     draft.with_pools(|draft, pools| {

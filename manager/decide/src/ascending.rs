@@ -1,9 +1,9 @@
-//! Looks up keys that come in ascending order in a sequence that is sorted by them: one walk along both, where a search for each key would
-//! cost most of a pass. Called where all nodes are gone through.
+//! A merge join: looks up ascending keys in a sorted sequence with a single scan. Used in loops
+//! over all nodes, where a search per key would dominate the cost of a pass.
 
 use std::cmp::Ordering;
 
-/// The sequence, as far as it has not been passed.
+/// The unconsumed part of a sequence sorted by key.
 pub(crate) struct Ascending<K, V, I> {
     next: Option<(K, V)>,
     rest: I,
@@ -14,7 +14,8 @@ impl<K: Ord, V, I: Iterator<Item = (K, V)>> Ascending<K, V, I> {
         Self { next: pairs.next(), rest: pairs }
     }
 
-    /// The next that a key has, each once. Keys before it are passed for good.
+    /// Returns the next value for `key`. Each value is returned once, and entries with smaller keys
+    /// are discarded.
     pub(crate) fn get(&mut self, key: &K) -> Option<V> {
         loop {
             match self.next.as_ref()?.0.cmp(key) {

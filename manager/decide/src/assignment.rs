@@ -1,8 +1,9 @@
-//! What each node is told to run. Called by the dispatcher for each open session.
+//! Computes each node's task assignments. Called by the dispatcher for each open session.
 //!
-//! A task is sent once it is placed and for as long as its record exists: a container lives as long as its task, so that the logs of one
-//! that ended can still be read. A task that ended is never wanted running by the set, so a node that lost its memory does not run it
-//! again. An orphaned task is not sent: if its node ever comes back, the container goes.
+//! A task is sent from the time it is scheduled until its record is deleted. A container exists as
+//! long as its task, so the logs of a finished task stay readable. A finished task is never sent
+//! with the desired state `Running`, so a node that lost its local state does not run it again.
+//! Orphaned tasks are not sent, so a returning node removes their containers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,10 +16,12 @@ use cluster_types::{
 
 use crate::template::{self, Facts};
 
-/// What a node is to be told now. Empty for a node that does not exist. The tasks in `held` are not told to stop yet: see [`crate::drain`].
+/// Returns a node's current assignments, which are empty if the node does not exist. The tasks in
+/// `held` are not told to stop yet; see [`crate::drain`].
 #[must_use]
 pub fn wanted(view: &View, node: NodeId, held: &BTreeSet<TaskId>) -> Assignments {
-    // Tasks of the same revision share one spec, unless something in it is filled in for each.
+    // Tasks of the same revision share one spec, unless it contains values that are filled in per
+    // task.
     let mut templates: BTreeMap<(ServiceId, Version), (Arc<TaskSpec>, bool)> = BTreeMap::new();
     let of = if bug!(WrongNode) { view.nodes().next().map_or(node, |first| first.id) } else { node };
     let told = view.node(node);
@@ -44,7 +47,8 @@ pub fn wanted(view: &View, node: NodeId, held: &BTreeSet<TaskId>) -> Assignments
     if told.is_none() { Assignments::new() } else { sent.filter_map(assign).collect() }
 }
 
-/// A volume is mounted as the state says, whatever options a service would have made it with.
+/// Sets each mount's volume name and options from the replicated state, which overrides the options
+/// in the service spec.
 fn give_volumes(view: &View, task: &Task, container: &mut ContainerSpec) {
     let named = container.mounts.iter_mut().filter_map(|mount| match &mut mount.kind {
         MountKind::Volume(volume) if !volume.name.is_empty() => Some(volume),
@@ -59,8 +63,9 @@ fn give_volumes(view: &View, task: &Task, container: &mut ContainerSpec) {
     }
 }
 
-/// Whether a task must not start yet because its predecessor is held and still writes to its volume. The node keeps the two apart only once it is
-/// told to stop the predecessor. A new leader whose clock is ahead may release the successor before that.
+/// Returns whether a task must wait because its predecessor is held and still writes to a shared
+/// volume. The node serializes the two only after it is told to stop the predecessor, and a new
+/// leader whose clock is ahead may release the new task before that.
 fn follows_held(view: &View, task: &Task, spec: &ServiceSpec, held: &BTreeSet<TaskId>) -> bool {
     let shares =
         |old: &Arc<Task>| (old.service, old.slot) == (task.service, task.slot) && old.volumes.iter().any(|id| task.volumes.contains(id));

@@ -1,7 +1,9 @@
-//! Judges canaries by their answers, beside those of the other replicas over the same time. The leader gathers the figures; only the verdict is written.
+//! Canary analysis: compares the canaries' responses with those of the other replicas over the same
+//! period. The leader collects the statistics, and only the verdict is stored.
 //!
-//! Canaries that are clearly worse go back at once. Others are promoted when their time is over, but only with enough requests to have shown a
-//! difference: with fewer the verdict says so, and people decide.
+//! Canaries that are clearly worse are rolled back immediately. Otherwise they are promoted when
+//! the analysis period ends, provided that there were enough requests to detect a difference. With
+//! too few requests, the decision is left to the operator.
 
 use std::time::Duration;
 
@@ -9,26 +11,28 @@ use cluster_state::View;
 use cluster_types::route::Answers;
 use cluster_types::{Author, Canary, Change, Revision, Service, ServiceStep};
 
-/// Requests on each side that show 1 % of errors becoming 2 %, four times of five.
+/// The number of requests per group needed to detect a rise in the error rate from 1% to 2% with
+/// 80% power.
 const ENOUGH: u64 = 2_400;
-/// Fewer bad answers than these are no pattern.
+/// The minimum number of bad responses that can count as a regression.
 const FEW: u64 = 5;
-/// Standard errors that chance does not explain: at the end, and at one of the many looks before.
+/// The significance thresholds, in standard errors, for the final check and for each of the many
+/// earlier checks.
 const AT_THE_END: f64 = 1.96;
 const BEFORE: f64 = 4.0;
-/// No user feels a time below this one.
+/// Users do not notice latencies below this.
 const FELT: Duration = Duration::from_millis(32);
 
-/// How both sides answered.
+/// The response statistics of the canaries and of the other replicas.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Sides {
     /// The canaries.
     pub new: Answers,
-    /// The others.
+    /// The other replicas.
     pub old: Answers,
 }
 
-/// The first of the revisions whose tasks are as the current one wants them.
+/// Returns the first of the consecutive revisions whose task spec and ports match the current spec.
 #[must_use]
 pub fn first_revision(view: &View, service: &Service) -> u64 {
     service.history.iter().rev().take_while(|revision| is_new(view, service, revision)).last().map_or(0, |revision| revision.number)
@@ -38,7 +42,7 @@ fn is_new(view: &View, service: &Service, revision: &Revision) -> bool {
     view.spec(service.id, revision.spec_version).is_some_and(|spec| spec.task == service.spec.task && spec.ports == service.spec.ports)
 }
 
-/// The share of the clients that the canaries of a service are to get now.
+/// Returns the share of clients that should currently be routed to the service's canaries.
 #[must_use]
 pub fn share(view: &View, service: &Service) -> Option<Canary> {
     let waits =
@@ -46,7 +50,8 @@ pub fn share(view: &View, service: &Service) -> Option<Canary> {
     service.spec.update.canary_share.filter(|_| waits).map(|share| Canary { revision: first_revision(view, service), share })
 }
 
-/// The changes that say the verdict, all or nothing; none while it is too early.
+/// Returns the changes that record the verdict, which must be applied atomically. Returns no
+/// changes if it is too early to decide.
 #[must_use]
 pub fn judge(service: &Service, sides: &Sides, watched: Duration) -> Vec<Change> {
     let is_over = service.spec.update.judge.is_some_and(|time| watched >= time);
@@ -57,11 +62,11 @@ pub fn judge(service: &Service, sides: &Sides, watched: Duration) -> Vec<Change>
         Some(how) => (format!("the canaries {how}"), false),
         None if !is_over => return Vec::new(),
         None if sides.new.count().min(sides.old.count()) < ENOUGH => {
-            (format!("too few requests to judge, {ENOUGH} on each side are needed"), false)
+            (format!("too few requests to analyze the canaries (each group needs {ENOUGH})"), false)
         }
-        None => ("the canaries are as good".to_owned(), true),
+        None => ("the canaries perform as well as the old tasks".to_owned(), true),
     };
-    let verdict = format!("{what}: in {} s new {}; old {}", watched.as_secs(), figures(&sides.new), figures(&sides.old));
+    let verdict = format!("{what}; measured over {} s: new: {}; old: {}", watched.as_secs(), figures(&sides.new), figures(&sides.old));
     let (target, author) = (service.spec_version, Author { by: "judge".to_owned(), message: verdict.clone() });
     let back = back.map(|to| ServiceStep::RollBack { from: target, to, author });
     [ServiceStep::Judge { target, verdict, promotes }].into_iter().chain(back).map(|step| Change::Service(service.id, step)).collect()
@@ -69,13 +74,15 @@ pub fn judge(service: &Service, sides: &Sides, watched: Duration) -> Vec<Change>
 
 impl Sides {
     fn worse(&self, certainty: f64) -> Option<&'static str> {
-        // Slow is twice what nine of ten old answers take at most, and it counts from one answer in twenty.
+        // A response is slow if it takes more than twice the 90th percentile of the old tasks. The
+        // canaries' share of slow responses must be over 5 percentage points higher.
         let slow = |answers: &Answers| answers.slower_than((2 * self.old.percentile(90)).max(FELT));
         let fails = self.exceeds(Answers::errors, 0.001, certainty).then_some("fail more often");
         fails.or_else(|| self.exceeds(slow, 0.05, certainty).then_some("are slower"))
     }
 
-    /// Whether the share of bad answers is higher among the new ones: by a margin, and by more than chance (the test of two proportions).
+    /// Returns whether the canaries' share of bad responses is higher by more than `margin` and the
+    /// difference is significant (two-proportion z-test).
     fn exceeds(&self, bad: impl Fn(&Answers) -> u64, margin: f64, certainty: f64) -> bool {
         let [(new_bad, new), (old_bad, old)] = [self.new, self.old].map(|side| (bad(&side) as f64, side.count() as f64));
         let (more, both) = (new_bad / new - old_bad / old, (new_bad + old_bad) / (new + old));
@@ -86,7 +93,7 @@ impl Sides {
 fn figures(answers: &Answers) -> String {
     match answers.count() {
         0 => "0 requests".to_owned(),
-        count => format!("{count} requests, {} failed, 95 % within {} ms", answers.errors(), answers.percentile(95).as_millis()),
+        count => format!("{count} requests, {} failed, 95% within {} ms", answers.errors(), answers.percentile(95).as_millis()),
     }
 }
 
@@ -114,9 +121,9 @@ mod tests {
                 (9_000, 90, 5),
                 MINUTE,
                 Updating,
-                "as good: in 60 s new 3000 requests, 33 failed, 95 % within 16 ms; old 9000",
+                "as well as the old tasks; measured over 60 s: new: 3000 requests, 33 failed, 95% within 16 ms; old: 9000",
             ),
-            ((3_000, 0, 5), (9_000, 0, 5), MINUTE / 2, Canary, "waiting to be judged"),
+            ((3_000, 0, 5), (9_000, 0, 5), MINUTE / 2, Canary, "waiting to be analyzed"),
             ((2_400, 48, 5), (2_400, 24, 5), MINUTE, RollbackStarted, "fail more often"),
             ((20, 10, 5), (200, 0, 5), MINUTE / 60, RollbackStarted, "fail more often"),
             ((50, 0, 200), (500, 0, 20), MINUTE / 60, RollbackStarted, "are slower"),

@@ -1,7 +1,8 @@
-//! Which names of routes need a certificate, when one is ordered, from whom, and how long a failure is waited out. The leader carries it out.
+//! Certificate scheduling: which route hostnames need a certificate, when to order it, from which
+//! ACME server, and how long to back off after a failure. The leader performs the actions.
 //!
-//! Each name has a certificate of its own, so one that is mistyped holds up no other and a change of routes orders nothing twice. All times here are
-//! those of the wall, as certificates have them.
+//! Each name has its own certificate, so a mistyped name does not block the others and a route
+//! change never orders a name twice. All times are wall-clock times, as in certificates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,40 +17,44 @@ use crate::routes;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const DAY: Duration = Duration::from_secs(86_400);
-/// Seconds after an authority's first, second … no. Let's Encrypt bears five an hour; the second try has the other proof.
+/// The delays after successive rejections by the ACME server. Let's Encrypt allows five failures
+/// per hour. The second attempt uses the other challenge type.
 const AFTER_REFUSAL: [u64; 5] = [5, 60, 600, 6_000, 86_400];
-/// The pauses after what costs nothing at an authority.
+/// The bounds of the delay after a failure that does not count against the ACME server's limits.
 const SHORTEST_PAUSE: Duration = Duration::from_secs(3);
 const LONGEST_PAUSE: Duration = Duration::from_secs(600);
 
-/// What is to be done for a name.
+/// The next action for a certificate name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Chore {
-    /// Order a certificate, or go on with the order that there is.
+    /// Order a certificate, or continue the existing order.
     Order,
-    /// Ask its authority when to renew it.
+    /// Ask the ACME server when to renew the certificate.
     Ask,
-    /// Nothing needs what is kept for it.
+    /// Remove the record, which is no longer needed.
     Forget,
 }
 
-/// How a try came to nothing.
+/// The kind of failure of an attempt to order a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// Nothing was used up: the name leads elsewhere, or somebody did not answer. An order stays.
+    /// No quota was used: the name resolves elsewhere, or a server did not respond. The order is
+    /// kept.
     Passing,
-    /// The authority was asked too often, perhaps for other names. That says nothing of this one, or of its proof.
+    /// The ACME server's rate limit was reached, possibly for other names. This implies nothing
+    /// about this name or its challenge type.
     Limited,
-    /// The authority said no.
+    /// The ACME server rejected the order.
     Refused,
 }
 
-/// All certificates by name.
+/// Returns all certificates, sorted by name.
 pub fn all(view: &View) -> impl Iterator<Item = (&Named, &Certificate)> {
     view.named_of(NamedKind::Certificate, "").filter_map(|named| Some((&**named, named.content.certificate()?)))
 }
 
-/// The first authority, which is the usual one unless another is set, and the fallback if there is one.
+/// Returns the primary issuer (the default unless one is configured), followed by the fallback
+/// issuer, if any.
 #[must_use]
 pub fn issuers(view: &View) -> Vec<Issuer> {
     let set = |is_fallback| {
@@ -59,7 +64,7 @@ pub fn issuers(view: &View) -> Vec<Issuer> {
     [set(false).unwrap_or(&usual)].into_iter().chain(set(true)).cloned().collect()
 }
 
-/// The next chore of each name with its time, the earliest first.
+/// Returns the next action for each name with its due time, earliest first.
 #[must_use]
 pub fn agenda(view: &View, now: Timestamp) -> Vec<(Timestamp, String, Chore)> {
     let issuers = issuers(view);
@@ -67,7 +72,7 @@ pub fn agenda(view: &View, now: Timestamp) -> Vec<(Timestamp, String, Chore)> {
     let set_at = view.named_of(NamedKind::Issuer, "").map(|named| named.meta.version).max().unwrap_or_default();
     let mut agenda = Vec::new();
     for (named, certificate) in all(view) {
-        // Who sets an authority does not wait out what the one before said.
+        // Configuring an issuer cancels any earlier backoff.
         let pause = certificate.setback.as_ref().filter(|_| named.meta.version > set_at).map(|setback| setback.retry_at);
         let chore = match wanted.remove(named.name.as_str()) {
             Some(from) if from <= now || certificate.issued.is_some() => {
@@ -82,7 +87,8 @@ pub fn agenda(view: &View, now: Timestamp) -> Vec<(Timestamp, String, Chore)> {
     agenda
 }
 
-/// The names that need one of their own, and from when: an imported one serves until its last day.
+/// Returns the names that need their own certificate, and from when. An imported certificate is
+/// used until its last day.
 fn wanted(view: &View, can_have_wildcards: bool) -> BTreeMap<&str, Timestamp> {
     let mut imported: BTreeMap<&str, Timestamp> = BTreeMap::new();
     for issued in all(view).filter_map(|(_, it)| it.issued.as_ref()).filter(|issued| issued.renewal.is_none()) {
@@ -110,14 +116,18 @@ fn good_until(view: &View, name: &str) -> Option<Timestamp> {
     Some(of(view, name)?.issued.as_ref()?.until)
 }
 
-/// One that is served is renewed until the wildcard is really there. None waits for a wildcard that fails for an hour and is about to end.
+/// Returns whether a name can rely on the wildcard certificate. A name that already has a
+/// certificate keeps renewing it until the wildcard is issued. No name waits for a wildcard that
+/// has been failing for an hour and is missing or about to expire.
 fn leans_on(view: &View, name: &str, wildcard: &str) -> bool {
     let (until, setback) = (good_until(view, wildcard), of(view, wildcard).and_then(|it| it.setback.as_ref()));
     let is_lost = setback.is_some_and(|it| it.retry_at.since(it.since) > HOUR && until < Some(it.retry_at.plus(DAY)));
     !is_lost && (until.is_some() || good_until(view, name).is_none())
 }
 
-/// A name's own takes the place of an imported one of that name. So it comes last of all names that this serves, but an hour before its end.
+/// Returns when to replace an imported certificate that other names still depend on. A name's own
+/// certificate overwrites the imported one of the same name, so it is ordered after the others, or
+/// one hour before expiry at the latest.
 fn shared_until(view: &View, name: &str, names: &BTreeSet<&str>) -> Option<Timestamp> {
     let certificate = of(view, name)?;
     let imported = certificate.issued.as_ref().filter(|issued| issued.renewal.is_none() && issued.names.len() > 1)?;
@@ -133,7 +143,8 @@ fn names(view: &View) -> BTreeSet<&str> {
 
 fn next(certificate: &Certificate, issuers: &[Issuer], earliest: Timestamp) -> (Timestamp, Chore) {
     let renewal = certificate.issued.as_ref().and_then(|issued| issued.renewal.as_ref()).filter(|_| certificate.order.is_none());
-    // One of an authority that is set no longer, such as one for trials, is replaced at once.
+    // A certificate from an issuer that is no longer configured, such as a staging server, is
+    // replaced immediately.
     match renewal.filter(|renewal| issuers.iter().any(|issuer| issuer.directory == renewal.directory)) {
         Some(renewal) => {
             renewal.ask_at.filter(|at| *at < renewal.at).map_or((renewal.at.max(earliest), Chore::Order), |at| (at, Chore::Ask))
@@ -142,7 +153,9 @@ fn next(certificate: &Certificate, issuers: &[Issuer], earliest: Timestamp) -> (
     }
 }
 
-/// A route may come back: then it finds its certificate, and the pause that an authority's no has earned. What users brought stays.
+/// Returns when to remove a certificate record that no route needs. The certificate and any
+/// rejection backoff are kept until they expire, in case the route returns. Imported certificates
+/// are never removed.
 fn end(certificate: &Certificate) -> Option<Timestamp> {
     match (&certificate.issued, &certificate.setback) {
         (Some(issued), _) => issued.renewal.as_ref().map(|_| issued.until),
@@ -151,7 +164,8 @@ fn end(certificate: &Certificate) -> Option<Timestamp> {
     }
 }
 
-/// Whom to ask. After long failures the two take turns: after a day, or sooner when less of a certificate's life is left.
+/// Selects the issuer to order from. After failing for a day, or sooner if the certificate is close
+/// to expiry, the two issuers alternate.
 #[must_use]
 pub fn issuer(view: &View, certificate: &Certificate, now: Timestamp) -> Issuer {
     let left = certificate.issued.as_ref().map_or(Duration::ZERO, |issued| issued.until.since(now));
@@ -163,17 +177,17 @@ pub fn issuer(view: &View, certificate: &Certificate, now: Timestamp) -> Issuer 
     issuers(view).into_iter().min_by_key(rank).unwrap_or_default()
 }
 
-/// How a name is proved.
+/// Returns the ACME challenge type to use for a name.
 #[must_use]
 pub fn proof(name: &str, certificate: &Certificate, issuer: &Issuer) -> Proof {
     if name.starts_with("*.") { Proof::Dns } else { issuer.proof.unwrap_or(certificate.proof) }
 }
 
-/// Takes note of a try that came to nothing.
+/// Records a failed attempt and schedules the retry.
 pub fn set_back(certificate: &mut Certificate, issuer: &Issuer, (fault, why): (Fault, &str), now: Timestamp) {
     let Setback { since, mut refusals, .. } = certificate.setback.take().unwrap_or(Setback { since: now, ..Setback::default() });
     let mut pause = if fault == Fault::Limited { HOUR } else { (now.since(since) / 2).clamp(SHORTEST_PAUSE, LONGEST_PAUSE) };
-    // An order that comes to nothing for an hour is given up, and counts as a no.
+    // An order that keeps failing for an hour is abandoned and counts as a rejection.
     let is_vain = certificate.order.as_ref().is_some_and(|order| now.since(order.placed.max(since)) > HOUR);
     if fault == Fault::Refused || (fault == Fault::Passing && is_vain) {
         pause = AFTER_REFUSAL.get(refusals as usize).map_or(DAY, |seconds| Duration::from_secs(*seconds));
@@ -185,18 +199,20 @@ pub fn set_back(certificate: &mut Certificate, issuer: &Issuer, (fault, why): (F
     certificate.setback = Some(Setback { why, since, refusals, directory: issuer.directory.clone(), retry_at: now.plus(pause) });
 }
 
-/// When to renew: somewhere in the window that its authority names; else after two thirds of its life, or half of a short one.
+/// Returns the renewal time: a point in the window that the ACME server suggests, or else after two
+/// thirds of the lifetime (half for short-lived certificates).
 #[must_use]
 pub fn renew_at(issued: &Issued, window: Option<(Timestamp, Timestamp)>) -> Timestamp {
     let life = issued.until.since(issued.since);
     let usual = issued.since.plus(if life < 10 * DAY { life / 2 } else { life / 3 * 2 });
-    // The milliseconds of its arrival are as good as chance, and the same whenever it is asked.
+    // The milliseconds of the issue time serve as jitter that is the same on every call.
     let at = window.map_or(usual, |(from, to)| from.plus(to.since(from).mul_f64((issued.since.0 % 1_000) as f64 / 1_000.0)));
-    // An authority that says "now" of each new one gets one order a minute at most, and one that says "never" is not believed.
+    // Clamp the result, so that a server that always suggests "now" gets at most one order per
+    // minute, and "never" is ignored.
     at.clamp(issued.since.plus((life / 10).min(Duration::from_secs(60))), issued.since.plus(life / 10 * 9))
 }
 
-/// The certificates that some route needs, with their keys: what routers get.
+/// Returns the certificates and private keys that routes need, which are sent to the routers.
 #[must_use]
 pub fn served(view: &View) -> Items<NodeValue> {
     let names = names(view);
@@ -215,18 +231,18 @@ pub fn served(view: &View) -> Items<NodeValue> {
     all(view).filter_map(value).collect()
 }
 
-/// What is wrong with the certificate of a host, if anything.
+/// Describes the problem with a hostname's certificate, if there is one.
 #[must_use]
 pub fn lack(view: &View, host: &str, now: Timestamp) -> Option<String> {
     let until = all(view).filter(|(_, it)| it.covers(host)).filter_map(|(_, it)| Some(it.issued.as_ref()?.until)).max();
     let setback = of(view, host).or_else(|| of(view, &wildcard_of(host)?)).and_then(|certificate| certificate.setback.as_ref());
     let state = match until {
         None => format!("{host} has no certificate yet"),
-        Some(until) if until <= now => format!("the certificate of {host} has ended"),
-        Some(_) => setback.map(|_| format!("the certificate of {host} is not renewed"))?,
+        Some(until) if until <= now => format!("the certificate for {host} has expired"),
+        Some(_) => setback.map(|_| format!("the certificate for {host} could not be renewed"))?,
     };
-    let why = setback.map(|setback| format!("{} (next try in {} s)", setback.why, setback.retry_at.since(now).as_secs()));
-    Some(format!("{state}: {}", why.unwrap_or_else(|| "one is being ordered".to_owned())))
+    let why = setback.map(|setback| format!("{} (retrying in {} s)", setback.why, setback.retry_at.since(now).as_secs()));
+    Some(format!("{state}: {}", why.unwrap_or_else(|| "an order is in progress".to_owned())))
 }
 
 #[cfg(test)]

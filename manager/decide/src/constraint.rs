@@ -1,17 +1,19 @@
-//! Judges placement constraints and platforms against a node. Parsing them is in `cluster-types`; called by enforce, orchestrate, rollout and schedule.
+//! Evaluates placement constraints and platforms against a node. Parsing is in `cluster-types`.
+//! Called by `enforce`, `orchestrate`, `rollout` and `schedule`.
 
 use std::borrow::Cow;
 
 use cluster_types::constraint::ConstraintKey;
 use cluster_types::{Constraint, Node, Placement, Platform};
 
-/// The first constraint that a node does not meet.
+/// Returns the first constraint that a node does not satisfy.
 #[must_use]
 pub fn unmet<'a>(node: &Node, constraints: &'a [Constraint]) -> Option<&'a Constraint> {
     constraints.iter().find(|constraint| !holds(node, constraint))
 }
 
-/// Whether one constraint holds. A label that a node lacks is equal to nothing: `==` fails, `!=` holds, as swarm has it.
+/// Returns whether a node satisfies a constraint. As in Swarm, a missing label equals no value:
+/// `==` fails and `!=` holds.
 #[must_use]
 pub fn holds(node: &Node, constraint: &Constraint) -> bool {
     let wanted = constraint.value.as_str();
@@ -26,7 +28,8 @@ pub fn holds(node: &Node, constraint: &Constraint) -> bool {
     equal == constraint.equal
 }
 
-/// What a node has under a key, so that nodes with the same can be counted together: empty for a label that it lacks.
+/// Returns a node's normalized value for a key, for grouping nodes. A missing label yields an empty
+/// string.
 #[must_use]
 pub fn value<'a>(node: &'a Node, key: &ConstraintKey) -> Cow<'a, str> {
     match key {
@@ -39,7 +42,8 @@ pub fn value<'a>(node: &'a Node, key: &ConstraintKey) -> Cow<'a, str> {
     }
 }
 
-/// Whether what is made for one of the platforms, or for any when none is named, runs on a node. What a platform leaves out may be anything.
+/// Returns whether a node matches one of the platforms. An empty list, OS or architecture matches
+/// anything.
 #[must_use]
 pub fn runs_on(node: &Node, platforms: &[Platform]) -> bool {
     let has = &node.description.platform;
@@ -50,19 +54,20 @@ pub fn runs_on(node: &Node, platforms: &[Platform]) -> bool {
     platforms.is_empty() || platforms.iter().any(fits)
 }
 
-/// Whether both the user and the image allow a node's platform.
+/// Returns whether both the service spec and the image allow a node's platform.
 #[must_use]
 pub fn fits_platform(node: &Node, placement: &Placement) -> bool {
     runs_on(node, &placement.platforms) && runs_on(node, &placement.image_platforms)
 }
 
-/// Whether a node is one that tasks may be on, as far as that does not depend on what else runs there.
+/// Returns whether a node satisfies the constraints and platforms, regardless of what else runs on
+/// it.
 #[must_use]
 pub fn belongs(node: &Node, placement: &Placement) -> bool {
     unmet(node, &placement.constraints).is_none() && fits_platform(node, placement)
 }
 
-/// One word for the two names that each common processor has (`x86_64` is Go's `amd64`, `aarch64` its `arm64`).
+/// Normalizes an architecture to its Go name, such as `x86_64` to `amd64` and `aarch64` to `arm64`.
 fn architecture(name: &str) -> Cow<'_, str> {
     let name = lower(name);
     match &*name {
@@ -74,7 +79,7 @@ fn architecture(name: &str) -> Cow<'_, str> {
     }
 }
 
-/// Most words are in small letters already.
+/// Converts to lower case, without allocating in the common case that the text already is.
 fn lower(word: &str) -> Cow<'_, str> {
     if word.bytes().any(|byte| byte.is_ascii_uppercase()) { Cow::Owned(word.to_ascii_lowercase()) } else { Cow::Borrowed(word) }
 }
@@ -113,7 +118,7 @@ mod tests {
         assert!(!runs_on(&node, &[platform("linux", "arm64")]) && !runs_on(&node, &[platform("windows", "amd64")]));
         assert!(runs_on(&node, &[platform("linux", "aarch64"), platform("linux", "x86_64")]));
         node.description.platform = Platform::default();
-        assert!(!runs_on(&node, &[platform("linux", "amd64")]), "it has not told its platform");
+        assert!(!runs_on(&node, &[platform("linux", "amd64")]), "the node has not reported its platform");
     }
 
     #[test]

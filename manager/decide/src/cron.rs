@@ -1,60 +1,61 @@
-//! When a schedule comes next: a pure function of the schedule and a moment.
+//! Computes the next occurrence of a cron schedule, as a pure function of the schedule and a time.
 //!
-//! The cron line is `croner`'s, with Unix weekdays; the time zones are those built into the program, so that all managers of one version
-//! agree, whatever is installed on their hosts. Where clocks are put forward, a time that does not exist comes as soon as it is past; where
-//! they are put back, a fixed time comes once. The moment that is found is stored, and no later version of the zones moves it.
+//! Expressions are parsed by `croner`, with Unix weekday numbers. The time zone database is built
+//! into the binary, so managers of the same version agree regardless of their hosts. A time skipped
+//! by daylight saving fires as soon as the gap ends, and a fixed time in a repeated hour fires
+//! once. The result is stored, so a later time zone database does not move it.
 
 use cluster_types::{Schedule, Timestamp, limits};
 use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
 use jiff::tz::TimeZone;
 
-/// What is wrong with a schedule.
+/// The reason why a schedule is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ScheduleError {
-    /// The line cannot be read.
-    #[error("is no cron line of five or six fields: {0}")]
+    /// The expression cannot be parsed.
+    #[error("must be a cron expression with five or six fields: {0}")]
     Cron(String),
-    /// It is too long to be one.
+    /// The expression is too long.
     #[error("is longer than {} bytes", limits::CRON_BYTES)]
     Long,
-    /// It asks for a day that is in no year.
-    #[error("never comes: there is no such day")]
+    /// The expression names a date that never occurs.
+    #[error("never matches: the date does not exist")]
     Never,
-    /// There is no such zone.
-    #[error("is no time zone: use an IANA name such as `Europe/Zurich` or `UTC`")]
+    /// The time zone is unknown.
+    #[error("is not a known time zone: use an IANA name such as `Europe/Zurich` or `UTC`")]
     Zone,
 }
 
-/// A schedule that was understood.
+/// A parsed schedule.
 #[derive(Debug, Clone)]
 pub struct Clock {
     cron: Cron,
     zone: TimeZone,
 }
 
-/// A moment that tells whether a line ever comes: any would do.
+/// An arbitrary start time for checking that an expression ever matches.
 const SOME_TIME: Timestamp = Timestamp(1_700_000_000_000);
 
 impl Clock {
-    /// Reads a schedule; refuses one that never comes.
+    /// Parses a schedule. Fails if it never matches.
     pub fn new(schedule: &Schedule) -> Result<Self, ScheduleError> {
         let clock = Self { cron: line(&schedule.cron)?, zone: zone(&schedule.time_zone)? };
         clock.after(SOME_TIME).ok_or(ScheduleError::Never)?;
         Ok(clock)
     }
 
-    /// The first moment of the schedule after `moment`. None at the end of time.
+    /// Returns the first occurrence after `moment`, or `None` if it is out of range.
     #[must_use]
     pub fn after(&self, moment: Timestamp) -> Option<Timestamp> {
         let moment = jiff::Timestamp::from_millisecond(i64::try_from(moment.0).ok()?).ok()?;
         let next = self.cron.find_next_occurrence(&moment.to_zoned(self.zone.clone()), false).ok()?;
-        // A repeated hour must not make the clock stand still.
+        // The result must move forward, even in a repeated hour.
         let next = u64::try_from(next.timestamp().as_millisecond()).ok()?;
         Some(Timestamp(next)).filter(|next| i64::try_from(next.0).is_ok_and(|next| next > moment.as_millisecond()))
     }
 
-    /// The first moment of the schedule after `moment`, by a schedule that may be wrong: then there is none.
+    /// Returns the first occurrence after `moment`, or `None` if the schedule is invalid.
     pub(crate) fn next(schedule: &Schedule, moment: Timestamp) -> Option<Timestamp> {
         let clock = Self { cron: line(&schedule.cron).ok()?, zone: zone(&schedule.time_zone).ok()? };
         clock.after(moment)
@@ -69,7 +70,8 @@ fn line(text: &str) -> Result<Cron, ScheduleError> {
     parser.parse(text).map_err(|error| ScheduleError::Cron(wrong_field(&parser, text).unwrap_or_else(|| error.to_string())))
 }
 
-/// The first field that is wrong by itself, by its name: the library only says that one is.
+/// Describes the first field that is invalid on its own. The library's error does not name the
+/// field.
 fn wrong_field(parser: &CronParser, text: &str) -> Option<String> {
     const FIELDS: [&str; 6] = ["second", "minute", "hour", "day of the month", "month", "day of the week"];
     let fields: Vec<&str> = text.split_whitespace().collect();
@@ -78,7 +80,7 @@ fn wrong_field(parser: &CronParser, text: &str) -> Option<String> {
         let alone: Vec<&str> = fields.iter().enumerate().map(|(other, field)| if other == *place { *field } else { "*" }).collect();
         parser.parse(&alone.join(" ")).is_err()
     };
-    names.iter().enumerate().find(is_wrong).map(|(place, name)| format!("`{}` is no {name}", fields[place]))
+    names.iter().enumerate().find(is_wrong).map(|(place, name)| format!("`{}` is not a valid {name}", fields[place]))
 }
 
 fn zone(name: &str) -> Result<TimeZone, ScheduleError> {
@@ -100,7 +102,7 @@ mod tests {
         Timestamp(u64::try_from(text.parse::<jiff::Timestamp>().unwrap().as_millisecond()).unwrap())
     }
 
-    /// The next moments of a schedule, as UTC.
+    /// Returns the next occurrences of a schedule, in UTC.
     fn times(cron: &str, zone: &str, from: &str, count: usize) -> Vec<String> {
         let clock = Clock::new(&schedule(cron, zone)).unwrap();
         let next = |at: &Timestamp| clock.after(*at);
@@ -110,7 +112,7 @@ mod tests {
 
     #[test]
     fn the_field_that_is_wrong_is_named() {
-        for (cron, why) in [("0 25 * * *", "`25` is no hour"), ("0 0 0 * 13 *", "`13` is no month"), ("x * * * *", "`x` is no minute")] {
+        for (cron, why) in [("0 25 * * *", "`25` is not a valid hour"), ("0 0 0 * 13 *", "`13` is not a valid month"), ("x * * * *", "`x` is not a valid minute")] {
             let error = Clock::new(&schedule(cron, "UTC")).unwrap_err();
             assert_eq!(error, ScheduleError::Cron(why.to_owned()));
         }
@@ -154,7 +156,7 @@ mod tests {
             let _ = Clock::new(&schedule("* * * * *", &zone));
         }
 
-        /// It goes forward, and nothing of the schedule lies between a moment and the next.
+        /// The next occurrence is later than the start, and no occurrence is skipped.
         #[test]
         fn the_next_moment_is_the_first_one(
             cron in prop::sample::select(vec!["* * * * *", "30 2 * * *", "0 */2 * * 1-5", "15,45 1-3 * * *", "0 0 29 2 *"]),

@@ -1,45 +1,48 @@
-//! What changed since the last pass, so that a pass costs in proportion to it.
+//! The dirty set: tracks changes since the last pass, so that the cost of a pass is proportional to
+//! them.
 //!
-//! Built by the leader loop: it starts with [`Dirty::all`], then takes the `carry` of the last plan and notes each event that came after
-//! the view of that plan; a plan that could not be proposed makes it `all` again. It may hold more than really changed, never less: a
-//! property test compares each pass with a full one.
+//! The leader loop starts with [`Dirty::all`]. After each pass it takes the plan's `carry` and adds
+//! every event that is newer than the plan's view. If a plan cannot be proposed, it resets the set
+//! to `all`. The set may contain more than really changed, but never less; a property test compares
+//! each pass with a full pass.
 
 use std::collections::BTreeSet;
 
 use cluster_types::{Content, Event, EventKind, NodeId, Object, ServiceId, Task, TaskAddress, TaskState, bug};
 
-/// What a pass must look at.
+/// The objects that a pass must reconcile.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Dirty {
-    /// Everything: a new leader knows nothing of what came before.
+    /// Reconcile everything. A new leader has no record of earlier changes.
     pub(crate) all: bool,
-    /// Services that changed, whose tasks changed, or whose timers run.
+    /// Services that changed, whose tasks changed, or that have a pending timer.
     pub(crate) services: BTreeSet<ServiceId>,
     /// Nodes that changed.
     pub(crate) nodes: BTreeSet<NodeId>,
-    /// Whether what is free on the nodes changed.
+    /// Whether the free capacity of any node changed.
     pub(crate) room: bool,
-    /// Services that want tasks for which there was no room.
+    /// Services with tasks that could not be scheduled.
     pub(crate) starved: BTreeSet<ServiceId>,
-    /// Services that lack an address or a port.
+    /// Services that are waiting for an address or a port.
     pub(crate) lacking: BTreeSet<ServiceId>,
-    /// Nodes for which there was no number.
+    /// Nodes that are waiting for an overlay number.
     pub(crate) unnumbered: BTreeSet<NodeId>,
-    /// Addresses that tasks gave back.
+    /// Addresses that tasks released.
     pub(crate) freed: BTreeSet<TaskAddress>,
 }
 
 impl Dirty {
-    /// Everything is to be looked at.
+    /// Returns a set that forces a full pass.
     #[must_use]
     pub fn all() -> Self {
         Self { all: true, ..Self::default() }
     }
 
-    /// One event that the next view includes.
+    /// Records an event that the next view includes.
     pub fn note(&mut self, event: &Event) {
         match &event.object {
-            // Only its making and its pool of addresses matter, and the pool never changes.
+            // Only the creation of the cluster and its address pool matter, and the pool never
+            // changes.
             Object::Cluster(_) => self.all |= event.kind == EventKind::Created,
             Object::Node(node) => {
                 self.nodes.insert(node.id);
@@ -47,7 +50,7 @@ impl Dirty {
             }
             Object::Service(service) => {
                 self.services.insert(service.id);
-                // Addresses may have been given back.
+                // VIPs may have been released.
                 let before = event.before.as_ref().and_then(Object::service).map(|before| &before.endpoint.vips);
                 self.room |= before.is_some_and(|before| event.kind == EventKind::Removed || *before != service.endpoint.vips);
             }
@@ -63,11 +66,12 @@ impl Dirty {
                 }
             }
             Object::Network(_) => self.room = true,
-            // Where a volume is, or that it is gone, decides which nodes take a task. Nothing follows from the others by itself.
+            // The location or removal of a volume affects which nodes can run a task. Other named
+            // objects need no reconciliation.
             Object::Named(named) => {
                 if let Content::Volume(volume) = &named.content {
                     self.room = true;
-                    // Its tasks there end.
+                    // The tasks that use the volume on that node must stop.
                     self.nodes.extend(volume.node.filter(|_| volume.moving.is_some()));
                 }
             }
@@ -75,7 +79,8 @@ impl Dirty {
     }
 }
 
-/// What a task takes from its node: its room, and one of the places of its service there.
+/// Returns whether a task uses its node's resources, and whether it counts toward its service's
+/// replicas on that node.
 fn weight(task: &Task) -> (bool, bool) {
     let holds = task.holds_resources();
     (holds, holds && task.is_wanted())

@@ -1,7 +1,9 @@
-//! The view as it will be once the plan so far is applied: what the steps of a pass read and write.
+//! The draft: the view with the plan so far applied to it. All steps of a pass read and write the
+//! draft.
 //!
-//! Holds only what differs from the view. Steps on a task that the same pass creates are folded into its creation, so that a new task that
-//! finds its node at once costs one change. It decides nothing.
+//! It stores only the differences from the view and makes no decisions. Changes to a task created
+//! in the same pass are folded into its creation, so a new task that is scheduled immediately costs
+//! one change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -17,9 +19,9 @@ use crate::allocate::pools::Pools;
 use crate::slots::Slots;
 use crate::{Dirty, Note, Plan};
 
-/// A plan in the making.
+/// A plan under construction.
 pub(crate) struct Draft<'a> {
-    /// What the pass started from.
+    /// The view that the pass started from.
     pub(crate) view: &'a View,
     /// The time of the pass.
     pub(crate) now: Timestamp,
@@ -28,12 +30,13 @@ pub(crate) struct Draft<'a> {
     ids: BTreeMap<ServiceId, IdStream>,
     nodes: BTreeMap<NodeId, Arc<Node>>,
     services: BTreeMap<ServiceId, Arc<Service>>,
-    /// Changed and new tasks; `None` for one that is removed.
+    /// Changed and new tasks. `None` marks a removed task.
     tasks: BTreeMap<TaskId, Option<Arc<Task>>>,
     created: BTreeMap<ServiceId, Vec<TaskId>>,
     slots: BTreeMap<ServiceId, Rc<Slots>>,
     pools: Pools,
-    /// Changes of blocks and volumes: what uses them may be a step that was taken before.
+    /// Changes to blocks and volumes. They go first in the plan, because an earlier step may depend
+    /// on them.
     before: Vec<Change>,
     steps: Vec<Step>,
     notes: Vec<Note>,
@@ -43,13 +46,14 @@ pub(crate) struct Draft<'a> {
     carry: Dirty,
 }
 
-/// One change of the plan. A creation is looked up at the end: later steps are folded into it.
+/// One change in the plan. A creation is resolved at the end, so that later changes can be folded
+/// into it.
 enum Step {
     Create(TaskId),
     Change(Box<Change>),
 }
 
-/// What a decider says of a task that it makes; the rest is the service's.
+/// The per-task fields of a new task. All other fields come from the service.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NewTask {
     pub(crate) slot: u64,
@@ -61,7 +65,7 @@ pub(crate) struct NewTask {
 }
 
 impl NewTask {
-    /// One that may run at once.
+    /// Returns a task that may start immediately.
     pub(crate) fn running() -> Self {
         Self { slot: 0, node: None, desired: DesiredState::Running, not_before: None, failures: 0, iteration: 0 }
     }
@@ -91,7 +95,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// The plan.
+    /// Returns the finished plan.
     pub(crate) fn finish(self) -> Plan {
         let tasks = &self.tasks;
         let create = |id: TaskId| Some(Change::Create(Object::Task(Arc::clone(tasks.get(&id)?.as_ref()?))));
@@ -102,7 +106,7 @@ impl<'a> Draft<'a> {
         Plan { changes: self.before.into_iter().chain(steps).collect(), wake_at: self.wake_at, notes: self.notes, carry: self.carry }
     }
 
-    // What there is.
+    // Reading the state.
 
     pub(crate) fn node(&self, id: NodeId) -> Option<&Arc<Node>> {
         self.nodes.get(&id).or_else(|| self.view.node(id))
@@ -132,7 +136,8 @@ impl<'a> Draft<'a> {
         self.tasks.get(&task.id).map_or_else(|| Some(Arc::clone(task)), Option::clone)
     }
 
-    /// The tasks of a service by place, ended ones included. Kept until something of the service changes.
+    /// Returns a service's tasks grouped by slot, including finished tasks. Cached until the
+    /// service or its tasks change.
     pub(crate) fn slots(&mut self, service: ServiceId) -> Rc<Slots> {
         if let Some(slots) = self.slots.get(&service) {
             return Rc::clone(slots);
@@ -150,24 +155,25 @@ impl<'a> Draft<'a> {
         self.view.tasks_of_service(service).filter_map(|task| self.now_is(task)).chain(created).collect()
     }
 
-    /// The tasks that the view has on a node, ended ones included. What this pass places there is not among them.
+    /// Returns the tasks on a node, including finished tasks but not those that this pass schedules
+    /// there.
     pub(crate) fn tasks_on(&self, node: NodeId) -> Vec<Arc<Task>> {
         self.view.tasks_on_node(node).filter_map(|task| self.now_is(task)).collect()
     }
 
-    // What is to be looked at.
+    // Finding the objects to reconcile.
 
-    /// Whether this pass changes that task already.
+    /// Returns whether this pass already changes the task.
     pub(crate) fn changes(&self, task: TaskId) -> bool {
         self.tasks.contains_key(&task)
     }
 
-    /// Whether this is a full pass.
+    /// Returns whether this is a full pass.
     pub(crate) fn is_full(&self) -> bool {
         self.dirty.all
     }
 
-    /// The services to look at, gone ones that left tasks included.
+    /// Returns the services to reconcile, including removed services that still have tasks.
     pub(crate) fn services_due(&self) -> BTreeSet<ServiceId> {
         let mut due: BTreeSet<ServiceId> = self.dirty.services.union(&self.touched_services).copied().collect();
         if self.is_full() {
@@ -177,7 +183,7 @@ impl<'a> Draft<'a> {
         due
     }
 
-    /// The nodes to look at, gone ones that left tasks included.
+    /// Returns the nodes to reconcile, including removed nodes that still have tasks.
     pub(crate) fn nodes_due(&self) -> BTreeSet<NodeId> {
         let mut due: BTreeSet<NodeId> = self.dirty.nodes.union(&self.touched_nodes).copied().collect();
         if self.is_full() {
@@ -187,22 +193,24 @@ impl<'a> Draft<'a> {
         due
     }
 
-    /// The services whose endpoint is to be looked at: also those that lacked something.
+    /// Returns the services whose endpoint must be reconciled, including those with a pending
+    /// allocation.
     pub(crate) fn endpoints_due(&self) -> BTreeSet<ServiceId> {
         self.services_due().union(&self.dirty.lacking).copied().collect()
     }
 
-    /// The nodes that may need a number.
+    /// Returns the nodes that may need an overlay number.
     pub(crate) fn numbers_due(&self) -> BTreeSet<NodeId> {
         self.nodes_due().union(&self.dirty.unnumbered).copied().collect()
     }
 
-    /// The addresses that were given back; not known in a full pass.
+    /// Returns the addresses released since the last pass. Not tracked in a full pass.
     pub(crate) fn freed(&self) -> &BTreeSet<TaskAddress> {
         &self.dirty.freed
     }
 
-    /// Services whose tasks found no room before, to be looked at when what is free changes. Otherwise they stay on the list.
+    /// Returns the services with unschedulable tasks if free capacity may have changed. Otherwise
+    /// carries them over to the next pass.
     pub(crate) fn starved_due(&mut self, room_changes: bool) -> BTreeSet<ServiceId> {
         if room_changes || self.is_full() || self.dirty.room || !self.touched_nodes.is_empty() {
             return self.dirty.starved.clone();
@@ -211,57 +219,58 @@ impl<'a> Draft<'a> {
         BTreeSet::new()
     }
 
-    /// A service must be looked at by the later steps, though it did not change.
+    /// Marks a service for reconciliation by the later steps, even if it did not change.
     pub(crate) fn touch(&mut self, service: ServiceId) {
         self.touched_services.insert(service);
         self.slots.remove(&service);
     }
 
-    // What is decided.
+    // Recording decisions.
 
-    /// Look again at that time, at this service.
+    /// Schedules a pass at `at` that reconciles the service.
     pub(crate) fn wake(&mut self, at: Timestamp, service: ServiceId) {
         self.carry.services.insert(service);
         self.wake_any(at);
     }
 
-    /// Look at this node in the next pass too, whatever it is for.
+    /// Marks the node for reconciliation in the next pass, whenever that runs.
     pub(crate) fn keep_looking(&mut self, node: NodeId) {
         self.carry.nodes.insert(node);
     }
 
-    /// Look again at that time, at this node.
+    /// Schedules a pass at `at` that reconciles the node.
     pub(crate) fn wake_node(&mut self, at: Timestamp, node: NodeId) {
         self.carry.nodes.insert(node);
         self.wake_any(at);
     }
 
-    /// Look again at that time.
+    /// Schedules a pass at `at`.
     pub(crate) fn wake_any(&mut self, at: Timestamp) {
         self.wake_at = Some(self.wake_at.map_or(at, |earlier| earlier.min(at)));
     }
 
-    /// Services that want room, whether what is free changed or not. They stay on the list only if they are put there again.
+    /// Returns the services with unschedulable tasks, whether or not free capacity changed. They
+    /// are carried over only if they are marked again.
     pub(crate) fn starved(&self) -> &BTreeSet<ServiceId> {
         &self.dirty.starved
     }
 
-    /// A task of this service found no room.
+    /// Records that a task of the service could not be scheduled.
     pub(crate) fn starve(&mut self, service: ServiceId) {
         self.carry.starved.insert(service);
     }
 
-    /// A service lacks an address or a port.
+    /// Records that a service is waiting for an address or a port.
     pub(crate) fn lack(&mut self, service: ServiceId) {
         self.carry.lacking.insert(service);
     }
 
-    /// A node found no number. Whether that is news.
+    /// Records that no overlay number was free for a node. Returns true the first time.
     pub(crate) fn wait_for_number(&mut self, node: NodeId) -> bool {
         self.carry.unnumbered.insert(node) && !self.dirty.unnumbered.contains(&node)
     }
 
-    /// Lets a step give addresses; the blocks that it claims for them go into the plan.
+    /// Runs a step that allocates addresses, and adds its block changes to the plan.
     pub(crate) fn with_pools(&mut self, give: impl FnOnce(&mut Self, &mut Pools)) {
         let mut pools = std::mem::take(&mut self.pools);
         give(self, &mut pools);
@@ -269,22 +278,22 @@ impl<'a> Draft<'a> {
         self.pools = pools;
     }
 
-    /// Words for the log.
+    /// Adds a message for the log.
     pub(crate) fn note(&mut self, about: ObjectKey, text: String) {
         self.notes.push(Note { about, text });
     }
 
-    /// 64 bits of chance, for jitter only.
+    /// Returns 64 pseudo-random bits. Use them only for jitter.
     pub(crate) fn chance(&mut self) -> u64 {
         self.chance.word()
     }
 
-    /// A new task of the service's current spec.
+    /// Creates a task from the service's current spec.
     pub(crate) fn create(&mut self, service: &Service, new: NewTask) {
         self.create_of(service, service.spec_version, new);
     }
 
-    /// A new task of a spec of the service that one of its tasks names.
+    /// Creates a task from a spec version that one of the service's tasks still references.
     pub(crate) fn create_of(&mut self, service: &Service, spec_version: Version, new: NewTask) {
         let index = self.view.index().0;
         let ids = self.ids.entry(service.id).or_insert_with(|| IdStream::new(index, service.id.bits()));
@@ -292,7 +301,7 @@ impl<'a> Draft<'a> {
             meta: Meta { version: self.view.index(), created: self.now, updated: self.now },
             node: new.node,
             desired: new.desired,
-            status: TaskStatus { at: self.now, message: "made".to_owned(), ..TaskStatus::default() },
+            status: TaskStatus { at: self.now, message: "created".to_owned(), ..TaskStatus::default() },
             not_before: new.not_before,
             failures: new.failures,
             iteration: new.iteration,
@@ -301,30 +310,31 @@ impl<'a> Draft<'a> {
         self.push(Change::Create(Object::Task(Arc::new(task))));
     }
 
-    /// The task is no longer wanted; its record stays as history. One that no node knows of leaves nothing to remember.
+    /// Stops a task and keeps its record as history. A task that was never assigned to a node is
+    /// removed instead.
     pub(crate) fn stop(&mut self, task: &Task) {
         let desired = if task.status.state < TaskState::Assigned { DesiredState::Remove } else { DesiredState::Shutdown };
         self.desire(task, desired);
     }
 
-    /// The managers want more of a task. Nothing when they do already.
+    /// Advances a task's desired state. Does nothing if it is already at or past `desired`.
     pub(crate) fn desire(&mut self, task: &Task, desired: DesiredState) {
         if task.desired < desired {
             self.push(Change::Task(task.id, TaskStep::Desire(desired)));
         }
     }
 
-    /// A rollout's status.
+    /// Sets a service's update status.
     pub(crate) fn update(&mut self, service: ServiceId, status: UpdateStatus) {
         self.push(Change::Service(service, ServiceStep::Update(status)));
     }
 
-    /// A service goes back to an earlier spec. What is left of this pass does not see that.
+    /// Rolls a service back to an earlier spec. The rest of this pass does not see the new spec.
     pub(crate) fn roll_back(&mut self, service: &Service, to: Version, author: Author) {
         self.push(Change::Service(service.id, ServiceStep::RollBack { from: service.spec_version, to, author }));
     }
 
-    /// Takes a change into the plan and shows it to the later steps.
+    /// Adds a change to the plan and makes it visible to later steps.
     pub(crate) fn push(&mut self, change: Change) {
         match &change {
             Change::Create(Object::Task(task)) => return self.push_new(Arc::clone(task)),
@@ -342,7 +352,7 @@ impl<'a> Draft<'a> {
                 self.tasks.insert(*id, None);
             }
             Change::Network(..) | Change::Create(Object::Named(_)) | Change::Named(..) => return self.before.push(change),
-            // No other step looks at these.
+            // No later step reads these changes.
             Change::Create(_) | Change::Update { .. } | Change::Remove { .. } => {}
         }
         self.steps.push(Step::Change(Box::new(change)));
@@ -356,12 +366,13 @@ impl<'a> Draft<'a> {
         self.tasks.insert(task.id, Some(task));
     }
 
-    /// Applies a step to the draft's task. Whether that is all: the task is of this pass.
+    /// Applies a step to the draft's copy of a task. Returns true if the task was created in this
+    /// pass, so that no separate change is needed.
     fn step_task(&mut self, id: TaskId, step: &TaskStep) -> bool {
         let is_new = self.view.task(id).is_none();
         let Some(task) = self.task(id) else { return false };
         self.touch(task.service);
-        // A step that is refused has no event.
+        // A rejected step produces no event, so keep the service dirty.
         self.carry.services.insert(task.service);
         let mut next = Task::clone(&task);
         next.meta.updated = self.now;
@@ -382,14 +393,15 @@ impl<'a> Draft<'a> {
     fn step_service(&mut self, id: ServiceId, step: &ServiceStep) {
         let Some(service) = self.service(id) else { return };
         let mut next = Service::clone(&service);
-        // A rollback shows no effect: the spec changes with the next pass, and what is left of this one must not build on it.
+        // A rollback has no effect here: the spec changes in the next pass, and the rest of this
+        // pass must not depend on it.
         step.take_effect(&mut next);
         self.services.insert(id, Arc::new(next));
         self.touch(id);
     }
 }
 
-/// The tasks of all services. One walk over all tasks is cheaper than looking each up.
+/// Groups the tasks of all services. One scan of all tasks is cheaper than a lookup per task.
 fn gather(view: &View) -> BTreeMap<ServiceId, Rc<Slots>> {
     let mut tasks: BTreeMap<ServiceId, Vec<Arc<Task>>> = BTreeMap::new();
     for task in view.tasks() {

@@ -1,5 +1,6 @@
-//! Which tasks go on running for a moment though they are to stop: until every node has taken them out of its view, so that none still
-//! sends them traffic, and until they have answered the requests that they had before. Called by the dispatcher before [`crate::assignment::wanted`].
+//! Connection draining: decides which stopping tasks keep running for now. A task is held until
+//! every node has removed it from its network view and its in-flight requests have finished. Called
+//! by the dispatcher before [`crate::assignment::wanted`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -11,25 +12,28 @@ use cluster_types::{DesiredState, NodeId, NodeState, Task, TaskId, TaskState, Ti
 
 use crate::enforce::is_lost;
 
-/// What the nodes say of their traffic.
+/// The traffic state that the nodes have reported.
 #[derive(Debug, Clone, Default)]
 pub struct Traffic {
-    /// When this leader took over. While there was none, no node heard of anything.
+    /// When this leader was elected. Nodes receive no updates while there is no leader.
     pub leader_since: Timestamp,
-    /// Which view each has applied.
+    /// The version of the view that each node has applied.
     pub applied: Applied,
-    /// Who still answers requests though no node sends new ones.
+    /// The task addresses that still have requests in flight, although no node sends them new
+    /// requests.
     pub answering: BTreeSet<Ipv4Addr>,
 }
 
-/// What the leader knows: the version of the state that each node's data path has caught up with. A node whose view has not changed since
-/// a version has caught up with that one too.
+/// The state version that each node's data path has caught up with, as known to the leader. A node
+/// also counts as caught up with later versions that did not change its view.
 pub type Applied = BTreeMap<NodeId, Version>;
 
-/// The tasks of a node that must not be told to stop yet, and when to look again though nothing is acknowledged.
+/// Returns the tasks on a node that must not be stopped yet, and when to check again if no
+/// acknowledgment arrives.
 ///
-/// A node that is down or has not come is not waited for, and nobody is waited for longer than `grace` after the task last changed, or than
-/// the routes of its service allow. Under a new leader nodes have `grace` again to hear of it.
+/// Nodes that are down or have never connected are not waited for. A task is held for at most
+/// `grace` after its last change, plus the drain time that its service's routes allow. After a
+/// leader change, nodes get another `grace` to apply the change.
 #[must_use]
 pub fn held(view: &View, node: NodeId, traffic: &Traffic, now: Timestamp, grace: Duration) -> (BTreeSet<TaskId>, Option<Timestamp>) {
     if is_lost(view.node(node)) || bug!(DrainSkipped) {
@@ -44,11 +48,13 @@ pub fn held(view: &View, node: NodeId, traffic: &Traffic, now: Timestamp, grace:
         let is_known = reached.is_none_or(|reached| reached >= task.meta.version);
         let answers = task.addresses.iter().any(|has| traffic.answering.contains(&has.address));
         let routes = view.service(task.service).map(|service| &service.spec).or(view.spec_of(task)).map_or(&[][..], |spec| &spec.routes);
-        // A router goes on while its daemon is away, and nobody hears of its requests then.
+        // A router keeps running while its daemon is down, and its in-flight requests are not
+        // reported during that time.
         let limit = match (is_known, answers) {
             (true, false) => return None,
             (false, false) if routes.is_empty() => grace,
-            // Routers end streams in order within the drain, counted from when the view reaches them.
+            // Routers close streams gracefully within the drain time, counted from when they
+            // receive the view.
             _ => drain_limit(routes) + grace,
         };
         let anew = end(traffic.leader_since, grace, now).filter(|_| !is_known);
@@ -59,17 +65,19 @@ pub fn held(view: &View, node: NodeId, traffic: &Traffic, now: Timestamp, grace:
     (held.into_iter().map(|(task, _)| task).collect(), look_again)
 }
 
-/// Whether other nodes may send it traffic until they know that it stops.
+/// Returns whether the task is stopping and may still receive traffic from other nodes.
 fn drains(task: &Task) -> bool {
     task.desired > DesiredState::Running && task.status.state == TaskState::Running && !task.addresses.is_empty()
 }
 
-/// When a time is over, unless it is. A stamp far in the future is of a leader whose clock was wrong, and says nothing.
+/// Returns `from + time` unless it has passed. A timestamp far in the future comes from a leader
+/// with a wrong clock and is ignored.
 fn end(from: Timestamp, time: Duration, now: Timestamp) -> Option<Timestamp> {
     Some(from.plus(time)).filter(|end| now < *end && from <= now.plus(time))
 }
 
-/// The version that all nodes have reached that may send traffic; none when there is no such node.
+/// Returns the lowest version applied by any node that may send traffic, or `None` if there is no
+/// such node.
 #[must_use]
 pub fn slowest(view: &View, applied: &Applied) -> Option<Version> {
     let sends = view.nodes().filter(|node| match node.status.state {

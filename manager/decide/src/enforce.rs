@@ -1,10 +1,11 @@
-//! Takes tasks off nodes where they can no longer be: lost, removed or drained nodes, and nodes that no longer meet the task's constraints
-//! or have less than is reserved or was given.
+//! Evicts tasks from nodes that can no longer run them: nodes that are down, removed or drained,
+//! and nodes that no longer satisfy a task's constraints, reservations or generic resources.
 //!
-//! It only ends them; orchestrate fills the places again, without restart delay. Paused nodes keep what they have. Replicas on a drained
-//! node that can be reached are left to [`crate::moving`]. On a node that is down a task stays for as long as its service says
-//! (`on_node_lost`): if the node comes back before, it was never away. So does a replica that would find no room on another node. A task whose
-//! volume moves ends too, and follows it.
+//! This step only stops tasks; `orchestrate` replaces them without a restart delay. Paused nodes
+//! keep their tasks. Replicas on a reachable drained node are left to [`crate::moving`]. A task on
+//! a down node stays for as long as its service's `on_node_lost` policy allows, and is unaffected
+//! if the node returns in time. A replica that fits on no other node also stays. A task whose
+//! volume is being moved is stopped and follows the volume.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,9 +18,10 @@ use crate::constraint;
 use crate::draft::Draft;
 use crate::schedule::{Elsewhere, Kept};
 
-/// Looks at each node that changed or whose time has come.
+/// Reconciles each node that changed or whose timer expired.
 pub(crate) fn step(draft: &mut Draft<'_>) {
-    // One for all lost nodes: they share the room that is left, and to find it walks over all nodes and a service's tasks.
+    // One check is shared by all lost nodes, because they compete for the remaining capacity, and
+    // computing it scans all nodes and a service's tasks.
     let mut elsewhere = None;
     for id in nodes_due(draft) {
         let tasks = follow_volumes(draft, draft.tasks_on(id));
@@ -32,7 +34,7 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
                 Availability::Pause => {}
             },
         }
-        // A full pass looks at all services anyway.
+        // A full pass reconciles all services anyway.
         let is_full = draft.is_full();
         for task in &tasks {
             if !is_full && depends_on_node(draft, id, task) {
@@ -42,23 +44,23 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
     }
 }
 
-/// Ends the tasks with a volume that is on its way to another node. The others.
+/// Stops the tasks whose volume is moving to another node, and returns the other tasks.
 fn follow_volumes(draft: &mut Draft<'_>, tasks: Vec<Arc<Task>>) -> Vec<Arc<Task>> {
     let (leaving, others): (Vec<_>, Vec<_>) = tasks.into_iter().partition(|task| is_live(task) && draft.view.loses_volume(task));
     for task in leaving {
-        draft.note(ObjectKey::Task(task.id), "a volume of it moves to another node".to_owned());
+        draft.note(ObjectKey::Task(task.id), "one of the task's volumes is moving to another node".to_owned());
         draft.stop(&task);
     }
     others
 }
 
-/// Whether what runs on a node can no longer be reached: it is gone or called down.
+/// Returns whether a node's tasks are unreachable because it was removed or marked down.
 pub(crate) fn is_lost(node: Option<&Arc<Node>>) -> bool {
     node.is_none_or(|node| node.status.state == NodeState::Down)
 }
 
-/// Also those that are down and have tasks of a service that changed: it may say otherwise now how long they are waited for. Those that went
-/// down in this pass are due anyway.
+/// Returns the dirty nodes, plus down nodes with tasks of a changed service, whose node-loss policy
+/// may have changed. Nodes that went down in this pass are already dirty.
 fn nodes_due(draft: &mut Draft<'_>) -> BTreeSet<NodeId> {
     let mut due = draft.nodes_due();
     let down: BTreeSet<NodeId> = draft.view.nodes_down().filter(|node| !due.contains(node)).collect();
@@ -71,8 +73,8 @@ fn nodes_due(draft: &mut Draft<'_>) -> BTreeSet<NodeId> {
     due
 }
 
-/// When a task on a node that is down since then is given up; none is never. Not waiting at all does not depend on the stamp, which may be
-/// of a leader whose clock was ahead.
+/// Returns when to replace a task on a node that went down at `since`, or `None` for never. A zero
+/// delay ignores the timestamp, which may come from a leader whose clock was ahead.
 pub(crate) fn given_up_at(policy: NodeLoss, since: Timestamp) -> Option<Timestamp> {
     match policy {
         NodeLoss::Keep => None,
@@ -81,7 +83,8 @@ pub(crate) fn given_up_at(policy: NodeLoss, since: Timestamp) -> Option<Timestam
     }
 }
 
-/// Gives up what is on a node that is down, each task when its service's current spec says so, and when a replacement has somewhere to be.
+/// Stops each task on a down node once its service's current spec allows it and a replacement can
+/// be scheduled.
 fn lose(draft: &mut Draft<'_>, node: &Node, tasks: &[Arc<Task>], elsewhere: &mut Option<Elsewhere>) {
     let mut lost = Vec::new();
     for task in tasks {
@@ -106,11 +109,12 @@ fn clear(draft: &mut Draft<'_>, node: NodeId, tasks: &[Arc<Task>], why: &str) {
         moved += 1;
     }
     if moved > 0 {
-        draft.note(ObjectKey::Node(node), format!("the node {why}: {moved} tasks are replaced"));
+        draft.note(ObjectKey::Node(node), format!("the node {why}: replacing {moved} tasks"));
     }
 }
 
-/// Empties a drained node. Replicas are left to `moving`, which replaces them first. All other tasks end here.
+/// Stops the tasks on a drained node, except replicas, which `moving` replaces before it stops
+/// them.
 fn leave(draft: &mut Draft<'_>, node: NodeId, tasks: &[Arc<Task>]) {
     let moves = |draft: &Draft<'_>, task: &Task| {
         is_live(task) && draft.service(task.service).is_none_or(|service| matches!(service.spec.mode, ServiceMode::Replicated { .. }))
@@ -120,16 +124,17 @@ fn leave(draft: &mut Draft<'_>, node: NodeId, tasks: &[Arc<Task>]) {
     replicas.iter().for_each(|task| draft.touch(task.service));
 }
 
-/// Whether the next decision about the task's service may depend on this node.
+/// Returns whether the next decision about the task's service may depend on this node.
 fn depends_on_node(draft: &Draft<'_>, node: NodeId, task: &Task) -> bool {
-    // The service may have waited: for the node to take tasks again, or for this task to end there.
+    // The service may be waiting for the node to accept tasks again, or for this task to finish.
     let is_waited_for = task.slot == 0 || task.is_wanted() == task.status.state.is_terminal();
-    // A move looks at the nodes of both tasks.
+    // A migration depends on the nodes of both tasks.
     let moves = || task.relocate || has_company(draft, task);
     is_waited_for || (is_live(task) && (moves() || is_for_update(draft, node, task)))
 }
 
-/// Whether an update of the service looks at this node: the task is of an older spec, and the current one may want it elsewhere.
+/// Returns whether an update of the service depends on this node: the task has an older spec, and
+/// the current spec may exclude the node.
 fn is_for_update(draft: &Draft<'_>, node: NodeId, task: &Task) -> bool {
     let Some(service) = draft.service(task.service).filter(|service| service.spec_version != task.spec_version) else { return false };
     let placement = &service.spec.task.placement;
@@ -137,13 +142,13 @@ fn is_for_update(draft: &Draft<'_>, node: NodeId, task: &Task) -> bool {
     goes_on || draft.node(node).is_some_and(|node| !constraint::belongs(node, placement))
 }
 
-/// Whether another task of its slot is wanted.
+/// Returns whether the task's slot has another wanted task.
 fn has_company(draft: &Draft<'_>, task: &Task) -> bool {
     task.slot > 0 && draft.view.tasks_of_slot(task.service, task.slot).filter(|other| other.is_wanted()).nth(1).is_some()
 }
 
-/// Ends the tasks that the node no longer suits: a constraint does not hold, or a generic resource is gone. When all tasks together reserve
-/// more than the node has, the youngest end.
+/// Stops the tasks whose constraints the node no longer satisfies or whose generic resources are
+/// gone. If the reservations exceed the node's capacity, stops the newest tasks.
 fn evict_misfits(draft: &mut Draft<'_>, node: &Node, tasks: &[Arc<Task>]) {
     let mut live: Vec<&Arc<Task>> = tasks.iter().filter(|task| is_live(task)).collect();
     live.sort_by_key(|task| (task.meta.created, task.id));
@@ -155,13 +160,13 @@ fn evict_misfits(draft: &mut Draft<'_>, node: &Node, tasks: &[Arc<Task>]) {
         let unmet = constraint::unmet(node, &spec.task.placement.constraints);
         let placed = task.status.state >= TaskState::Assigned;
         if let Some(unmet) = unmet {
-            draft.note(ObjectKey::Task(task.id), format!("its node no longer meets {unmet}"));
+            draft.note(ObjectKey::Task(task.id), format!("the task's node no longer satisfies the constraint {unmet}"));
             draft.stop(task);
         } else if placed && exceeds(with, node.description.capacity) {
-            draft.note(ObjectKey::Task(task.id), "its node has less than is reserved".to_owned());
+            draft.note(ObjectKey::Task(task.id), "reservations exceed the capacity of the task's node".to_owned());
             draft.stop(task);
         } else if let Err(kind) = kept.keep(&node.description.generic, &task.generic) {
-            draft.note(ObjectKey::Task(task.id), format!("its node no longer has the {kind} that it was given"));
+            draft.note(ObjectKey::Task(task.id), format!("the task's node no longer has the {kind} assigned to the task"));
             draft.stop(task);
         } else if placed {
             reserved = with;
@@ -178,7 +183,7 @@ fn is_live(task: &Task) -> bool {
     task.is_wanted() && !task.status.state.is_terminal()
 }
 
-/// Whether a task ended only because its node is lost, or its place was that very node.
+/// Returns whether a wanted task was orphaned, or was bound to a node that has been removed.
 fn is_given_up(task: &Task, node_is_gone: bool) -> bool {
     task.is_wanted() && (task.status.state == TaskState::Orphaned || (node_is_gone && task.slot == 0))
 }
@@ -187,7 +192,8 @@ fn sum(one: Reservation, other: Reservation) -> Reservation {
     Reservation { nano_cpus: one.nano_cpus.saturating_add(other.nano_cpus), memory: one.memory.saturating_add(other.memory) }
 }
 
-/// Nothing reserved exceeds nothing, so that tasks without reservations stay on a node that has not described itself.
+/// Returns whether the reservations exceed the capacity. Zero never does, so tasks without
+/// reservations stay on a node that has not reported its capacity.
 fn exceeds(reserved: Reservation, capacity: Reservation) -> bool {
     reserved.nano_cpus > capacity.nano_cpus || reserved.memory > capacity.memory
 }

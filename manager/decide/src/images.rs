@@ -1,5 +1,6 @@
-//! The images that the cluster keeps: what a push changes and whether it may, what a name means, which node should have which content, and what
-//! nobody needs any more. Called by the managers' service for images, and when a service's image is pinned.
+//! Decisions about cluster images: authorizing and applying pushes, resolving names, assigning
+//! blobs to nodes and finding unused content. Called by the managers' image service and when a
+//! service's image is pinned to a digest.
 
 mod overview;
 mod unused;
@@ -17,37 +18,39 @@ use cluster_types::{
 pub use overview::{Overview, overview};
 pub use unused::{prune, unused};
 
-/// A manifest that is to be kept.
+/// A request to store a manifest.
 #[derive(Debug, Clone)]
 pub struct Publication {
-    /// Its repository.
+    /// The repository name.
     pub repository: String,
-    /// The tags that are to mean it.
+    /// The tags to point at the manifest.
     pub tags: Vec<String>,
-    /// Its digest.
+    /// The manifest's digest.
     pub digest: String,
-    /// What it needs.
+    /// The manifest's metadata, including the blobs that it references.
     pub manifest: Manifest,
 }
 
-/// On whose word something changes.
+/// The actor on whose authority an image is changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Word {
-    /// A user's.
+    /// A user.
     User,
-    /// Nobody's but the node's: whoever reached its port, or who took it over.
+    /// A node alone. The real actor may be any client that reached the node's registry port, or an
+    /// attacker who controls the node.
     Node(NodeId),
 }
 
-/// Why a name stays what it is.
+/// The error when a node tries to change a tag or manifest that it does not own.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0} was set by somebody else: log in to change it")]
+#[error("{0} was pushed by a user or another node: log in to change it")]
 pub struct Foreign(pub String);
 
-/// The changes that keep a manifest and give it its tags. `next` gives ids for what is new.
+/// Returns the changes that store a manifest and point its tags at it. `next` generates IDs for new
+/// objects.
 ///
 /// # Errors
-/// [`Foreign`] when the tag is not the node's to change.
+/// Returns [`Foreign`] if the node does not own one of the tags.
 pub fn publish(
     view: &View,
     asked: &Publication,
@@ -87,8 +90,9 @@ pub fn publish(
     Ok(changes)
 }
 
-/// What is to be known of a manifest from now on, if that is something else. A node may have said that it needs less than it does, and the rest of
-/// it would be deleted: a user is believed, and other nodes may add. What a user has vouched for no node changes.
+/// Merges a pushed manifest into the stored record, and returns the result if it differs. A node
+/// could omit blobs to get them deleted, so a user's push replaces the record, while a node can
+/// only add blobs. Nodes cannot change a record that a user has verified.
 fn corrected(known: &Named, said: Manifest, word: Word) -> Option<Manifest> {
     let known = known.content.manifest()?;
     let next = match word {
@@ -104,7 +108,8 @@ fn corrected(known: &Named, said: Manifest, word: Word) -> Option<Manifest> {
     (next != *known).then_some(next)
 }
 
-/// A user vouches for a tag that a node has set; a node changes nothing of one that means the same.
+/// Returns whether a tag needs no update. A user's push of the same digest still updates a node's
+/// tag, to mark it verified.
 fn says_enough(old: &Named, asked: &Publication, word: Word) -> bool {
     old.content.tag().is_some_and(|tag| tag.digest == asked.digest && (tag.node.is_none() || word != Word::User))
 }
@@ -116,7 +121,7 @@ fn may_change(named: &Named, word: Word) -> bool {
     }
 }
 
-/// The node on whose word alone it is there.
+/// Returns the node that owns an unverified tag or manifest.
 fn owner(named: &Named) -> Option<NodeId> {
     match &named.content {
         Content::Tag(tag) => tag.node,
@@ -125,11 +130,12 @@ fn owner(named: &Named) -> Option<NodeId> {
     }
 }
 
-/// The changes that take a tag away, or a manifest with all its tags. Empty when there is none. A manifest that a service runs or may go back to stays without
-/// them: its tasks may have to start elsewhere.
+/// Returns the changes that delete a tag, or a manifest and all its tags. Returns no changes if it
+/// does not exist. A manifest that a service runs or may roll back to only loses its tags, because
+/// tasks may still have to start on other nodes.
 ///
 /// # Errors
-/// [`Foreign`] when one of them is not the node's to change.
+/// Returns [`Foreign`] if the node does not own one of the objects.
 pub fn withdraw(view: &View, repository: &str, wanted: &Wanted, word: Word) -> Result<Vec<Change>, Foreign> {
     let gone: Vec<&Named> = match wanted {
         Wanted::Tag(tag) => view.named_by_name(NamedKind::Tag, &format!("{repository}:{tag}")).into_iter().map(|tag| &**tag).collect(),
@@ -148,7 +154,7 @@ pub fn withdraw(view: &View, repository: &str, wanted: &Wanted, word: Word) -> R
     }
 }
 
-/// How a manifest is named within its repository.
+/// A reference to a manifest within a repository.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Wanted {
     /// By a tag.
@@ -157,14 +163,14 @@ pub enum Wanted {
     Digest(String),
 }
 
-/// The tags of a repository, by name.
+/// Returns the tags of a repository, sorted by name.
 pub fn tags<'v>(view: &'v View, repository: &str) -> impl Iterator<Item = &'v Named> + use<'v> {
     let front = format!("{repository}:");
     let all = view.named_of(NamedKind::Tag, &front);
     all.map(|named| &**named).take_while(move |named| named.name.starts_with(&front))
 }
 
-/// A manifest by what it is called.
+/// Finds a manifest by tag or digest.
 #[must_use]
 pub fn find<'v>(view: &'v View, repository: &str, wanted: &Wanted) -> Option<&'v Named> {
     let digest = match wanted {
@@ -174,7 +180,7 @@ pub fn find<'v>(view: &'v View, repository: &str, wanted: &Wanted) -> Option<&'v
     view.named_by_name(NamedKind::Manifest, &format!("{repository}@{digest}")).map(|manifest| &**manifest)
 }
 
-/// The same for who wants a name, and what it needs, that somebody vouches for.
+/// Like [`find`], but requires both the tag and the manifest to be verified.
 #[must_use]
 pub fn find_vouched<'v>(view: &'v View, repository: &str, wanted: &Wanted) -> Option<&'v Named> {
     let tag = match wanted {
@@ -184,14 +190,14 @@ pub fn find_vouched<'v>(view: &'v View, repository: &str, wanted: &Wanted) -> Op
     find(view, repository, wanted).filter(|manifest| is_vouched(manifest) && tag.is_none_or(is_vouched))
 }
 
-/// Whether a user, or a manager who has looked, stands for it.
+/// Returns whether a user or a manager has verified the tag or manifest.
 #[must_use]
 pub fn is_vouched(named: &Named) -> bool {
     owner(named).is_none()
 }
 
-/// The digest that a tag means when the cluster has that image itself. What a node set without a user's word is found under the registry's
-/// own name alone.
+/// Resolves a tag of a cluster image to its digest. An unverified tag resolves only if the
+/// reference names the cluster registry explicitly.
 #[must_use]
 pub fn meaning(view: &View, image: &ImageRef) -> Option<String> {
     let name = format!("{}:{}", image.own_repository(), image.tag.as_deref()?);
@@ -199,21 +205,24 @@ pub fn meaning(view: &View, image: &ImageRef) -> Option<String> {
     (image.is_own() || tag.node.is_none()).then(|| tag.digest.clone())
 }
 
-/// The node that has set a tag for which nobody vouches, so that the name alone does not mean it.
+/// Returns the node that set the tag, if the reference does not resolve because the tag is
+/// unverified.
 #[must_use]
 pub fn unvouched(view: &View, image: &ImageRef) -> Option<NodeId> {
     let name = format!("{}:{}", image.own_repository(), image.tag.as_deref()?);
     view.named_by_name(NamedKind::Tag, &name)?.content.tag()?.node.filter(|_| !image.is_own())
 }
 
-/// Whether the content with this digest was built, imported or pushed into the cluster, so that no external registry has to know it.
+/// Returns whether the image with this digest was built, imported or pushed into the cluster, and
+/// so may not exist in any external registry.
 #[must_use]
 pub fn is_homemade(view: &View, image: &ImageRef, digest: &str) -> bool {
     let found = find(view, &image.own_repository(), &Wanted::Digest(digest.to_owned()));
     found.and_then(|named| named.content.manifest()).is_some_and(|manifest| manifest.origin.is_none())
 }
 
-/// The nodes that keep content, with the addresses of their registries. One that is away for a moment keeps what it has.
+/// Returns the nodes that store blobs, with their registry addresses. Briefly disconnected nodes
+/// are included.
 pub fn keepers(view: &View) -> impl Iterator<Item = (NodeId, SocketAddr)> {
     let there = view.nodes().filter(|node| node.status.state != NodeState::Down);
     there.filter_map(|node| Some((node.id, address(node)?)))
@@ -225,8 +234,9 @@ fn address(node: &Node) -> Option<SocketAddr> {
     Some((host, node.description.registry?).into())
 }
 
-/// Whether an image of a registry outside is to be the cluster's too, so that one pull serves all: a service runs it, or an image that was taken in
-/// lists it. Nodes ask for that, and one that was taken over must not send managers anywhere else.
+/// Returns whether an external image may be mirrored, so that one pull serves all nodes. A service
+/// must run it, or a mirrored index must list it. Nodes make these requests, and a compromised node
+/// must not be able to direct the managers to arbitrary servers.
 #[must_use]
 pub fn may_adopt(view: &View, image: &ImageRef) -> bool {
     let Some(digest) = image.digest.as_deref() else { return false };
@@ -245,18 +255,19 @@ pub fn may_adopt(view: &View, image: &ImageRef) -> bool {
             || view.named_of(NamedKind::Manifest, &front).take_while(|named| named.name.starts_with(&front)).any(lists))
 }
 
-/// What a node should have and does not, and what it has and nobody needs.
+/// The difference between the blobs that a node has and those it should have.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Review {
-    /// To be fetched from others.
+    /// Blobs to fetch from other nodes.
     pub missing: Vec<Blob>,
-    /// Free to go, when nobody was promised that it is there.
+    /// Unreferenced blobs, which can be deleted unless they are leased.
     pub unneeded: Vec<String>,
-    /// Needed, and kept by others: free to go when they all have it.
+    /// Referenced blobs that belong on other nodes. They can be deleted once all of those nodes
+    /// have them.
     pub foreign: Vec<String>,
 }
 
-/// Compares what a node has with what it should have.
+/// Compares the blobs that a node has with those it should have.
 #[must_use]
 pub fn review(view: &View, node: NodeId, has: &BTreeSet<String>) -> Review {
     let keepers: Vec<NodeId> = keepers(view).map(|(node, _)| node).collect();
@@ -271,15 +282,17 @@ pub fn review(view: &View, node: NodeId, has: &BTreeSet<String>) -> Review {
     }
 }
 
-/// All content that a manifest is or names. What can come again from outside is kept for others: one node alone has it unpacked. Two manifests may
-/// give one content two sizes, and then the one that somebody vouches for counts: nobody can fetch it by the other.
+/// Returns the digests and sizes of all manifests and their blobs. Mirrored images are left out if
+/// there is only one node, which already has them unpacked. If two manifests disagree on a blob's
+/// size, the verified one wins, because a fetch with the wrong size fails.
 fn needed(view: &View, keepers: usize) -> BTreeMap<&str, u64> {
     let manifests =
         view.named_of(NamedKind::Manifest, "").filter_map(|named| Some((named.name.split_once('@')?.1, named.content.manifest()?)));
     let manifests = manifests.filter(|(_, manifest)| keepers > 1 || manifest.origin.is_none());
     let (vouched, loose): (Vec<_>, Vec<_>) = manifests.partition(|(_, manifest)| manifest.node.is_none());
     let all = loose.into_iter().chain(vouched).flat_map(|(digest, manifest)| {
-        // An entry of an external index is adopted by itself when a node pulls it. Fetching the others would use up the registry's pull limit.
+        // An entry of an external index is mirrored separately when a node pulls it. Fetching the
+        // others would use up the registry's pull limit.
         let is_external_index = manifest.origin.is_some() && manifest.config.is_none();
         let blobs = if is_external_index { &[] } else { manifest.blobs.as_slice() };
         blobs.iter().map(|blob| (blob.digest.as_str(), blob.size)).chain([(digest, manifest.size)])

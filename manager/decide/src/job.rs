@@ -1,15 +1,19 @@
-//! Jobs: services whose tasks are to complete, a number of times or once on each node that fits; once, or by the clock.
+//! The job orchestrator. A job's tasks run to completion, either a given number of times or once on
+//! each eligible node. A job runs once or on a schedule.
 //!
-//! A run begins with the service, with another task spec, or when its schedule says so, and ends when each of its places has completed or
-//! failed for good; then no task is made any more, on nodes that come later neither. Tasks name the run (`iteration`) that they belong to,
-//! and those of another run are stopped. Tasks that failed are replaced by restart, this makes the others: each number from 1 to `total`
-//! completes once, the lowest first, at most `max_concurrent` at a time. A task that was told to stop counts as long as it may run, so that
-//! two runs never overlap.
+//! A run starts when the service is created, when its task spec changes, or when its schedule is
+//! due. It ends when every slot has completed or failed permanently. After that no tasks are
+//! created, even on nodes that join later. Each task records its run (`iteration`), and tasks of
+//! other runs are stopped. `restart` replaces failed tasks, and this module creates all others:
+//! each slot from 1 to `total` completes once, lowest first, at most `max_concurrent` at a time. A
+//! stopping task counts for as long as it may be running, so two runs never overlap.
 //!
-//! What completed must not be forgotten with its task. Until it is in the books of the job's status, a completed task stays wanted and is
-//! not reaped; once they are in the log (not merely in this pass's plan) it becomes history. The books are written as a whole from one view
-//! and never go back, so each slot counts once, whoever leads and whatever plan is lost. They are brought up to date when there are more
-//! such tasks than may run at once, and at the end: so their size costs little, and tasks are few however large `total` is.
+//! A completion must not be lost when its task is deleted. A completed task therefore stays wanted,
+//! and is not reaped, until the job status that records it is committed to the log. The status is
+//! written as a whole from one view and never regresses, so each slot counts once despite leader
+//! changes and lost plans. Completions are recorded in batches, when there are more of them than
+//! tasks that may run at once, and at the end. This keeps status writes cheap and the number of
+//! tasks small, however large `total` is.
 
 mod run;
 mod survey;
@@ -25,7 +29,8 @@ use crate::constraint;
 use crate::draft::{Draft, NewTask};
 use crate::slots::Place;
 
-/// Jobs that changed or whose time has come; when nodes changed, also all that run on each node.
+/// Reconciles the jobs that changed or whose timer expired. If nodes changed, also reconciles all
+/// active global jobs.
 pub(crate) fn step(draft: &mut Draft<'_>) {
     let mut due: BTreeSet<ServiceId> = draft.services_due();
     if !draft.nodes_due().is_empty() {
@@ -59,7 +64,8 @@ fn advance(draft: &mut Draft<'_>, service: &Service) {
     }
 }
 
-/// Stops tasks of other runs, those whose end is in the books of the log, and those of slots that are too many now. Whether there were any.
+/// Stops tasks that belong to another run, whose result is committed in the job status, or whose
+/// slot exceeds `total`. Returns whether it stopped any.
 fn dismiss(draft: &mut Draft<'_>, service: &Service, status: &JobStatus) -> bool {
     let stored = draft.view.service(service.id).and_then(|service| service.job.clone()).unwrap_or_default();
     let is_booked = |task: &Task| stored.iteration == task.iteration && (stored.ended.is_some() || stored.settled.contains(task.slot));
@@ -74,7 +80,7 @@ fn dismiss(draft: &mut Draft<'_>, service: &Service, status: &JobStatus) -> bool
     !over.is_empty()
 }
 
-/// Tasks for places that have none.
+/// Creates tasks for the slots that have none.
 fn fill(draft: &mut Draft<'_>, service: &Service, status: &JobStatus, survey: &Survey) {
     match service.spec.mode {
         ServiceMode::ReplicatedJob { max_concurrent, total } => {
@@ -94,7 +100,7 @@ fn fill(draft: &mut Draft<'_>, service: &Service, status: &JobStatus, survey: &S
     }
 }
 
-/// The slots that have neither ended nor begun, the lowest first.
+/// Returns the slots that have not started or finished, lowest first.
 fn vacant<'a>(status: &'a JobStatus, survey: &'a Survey, total: u64) -> impl Iterator<Item = u64> + 'a {
     let free = move |from: u64| {
         let mut slot = from;
@@ -112,24 +118,26 @@ fn vacant<'a>(status: &'a JobStatus, survey: &'a Survey, total: u64) -> impl Ite
     std::iter::successors(free(1), move |slot| free(slot + 1))
 }
 
-/// A crash loop goes on counting its failures when its task moves to another node.
+/// Creates a task that inherits the slot's failure count, so that a crash loop is still counted
+/// when it moves to another node.
 fn create(draft: &mut Draft<'_>, service: &Service, (status, survey): (&JobStatus, &Survey), place: Place) {
     let failures = survey.failures(place);
     draft.create(service, NewTask { slot: place.slot, node: place.node, failures, iteration: status.iteration, ..NewTask::running() });
 }
 
-/// How far the current run of a job is, for users.
+/// The progress of a job's current run, as shown to users.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct JobProgress {
-    /// How many tasks completed.
+    /// The number of completed tasks.
     pub completed: u64,
-    /// How many run.
+    /// The number of running tasks.
     pub running: u64,
-    /// How many are to complete.
+    /// The number of tasks that must complete.
     pub wanted: u64,
 }
 
-/// How far the current run of a job is, or how the last one ended; none for a service that is none, or has not begun.
+/// Returns the progress of a job's current run, or the result of its last run. Returns `None` if
+/// the service is not a job or has no job status yet.
 #[must_use]
 pub fn job_progress(view: &View, service: &Service) -> Option<JobProgress> {
     let status = service.job.as_ref()?;

@@ -1,8 +1,9 @@
-//! Every decision of the managers, as pure functions: a view of the replicated state, the time and a seed in; changes, reasons and the
-//! moment to look again out. No I/O, no clock, no randomness of its own, ordered collections only.
+//! The managers' decision logic, as pure functions. The inputs are a view of the replicated state,
+//! the time and a seed. The outputs are changes, log notes and the next wake-up time. The crate
+//! does no I/O, reads no clock, has no source of randomness and uses only ordered collections.
 //!
-//! Begin with [`pass()`]: thirteen steps in order, the whole product on one screen. The leader loop of `cluster-manager` calls it and proposes
-//! what it returns.
+//! Start with [`pass()`], which runs the thirteen reconciliation steps in order. The leader loop in
+//! `cluster-manager` calls it and proposes the changes that it returns.
 
 pub mod admission;
 pub mod ahead;

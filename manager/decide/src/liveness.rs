@@ -1,8 +1,13 @@
-//! Which nodes are there: from what the leader heard to the states that are replicated.
+//! Node liveness: derives the replicated node states from the heartbeats that the leader receives.
 //!
-//! A node that is silent for the grace is down, and its tasks are replaced (by enforce). Each leader counts the grace anew from the moment
-//! it took over, so a change of leader alone takes no node down. A node whose daemon ended in order, to be back soon, has a minute. After a day its tasks are orphaned: nobody waits for them any more,
-//! unless their service says to (`on_node_lost`). It stops nothing and never writes `Ready`: the dispatcher does, when a session opens and whenever a node that has one is called otherwise.
+//! A node that sends no heartbeat for the grace period is marked down, and `enforce` replaces its
+//! tasks. Each leader restarts the grace period when it is elected, so a leader change alone never
+//! marks a node down. A node whose daemon announced a restart gets one minute. After a node has
+//! been down for a day its tasks are orphaned, unless their service's `on_node_lost` policy waits
+//! longer.
+//!
+//! This module stops no tasks and never writes `Ready`. The dispatcher does that when a session
+//! opens, and whenever a node with a session has another state.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -16,69 +21,78 @@ use crate::ascending::Ascending;
 use crate::draft::Draft;
 use crate::enforce;
 
-/// Shortest time between two heartbeats of a node.
+/// The minimum interval between a node's heartbeats.
 const PERIOD_MIN: Duration = Duration::from_millis(500);
-/// Most heartbeats that the leader is to see in a second.
+/// The maximum rate of heartbeats that the leader should receive.
 const HEARTBEATS_PER_SECOND: u64 = 1_000;
-/// Shortest time after which a silent node is down.
+/// The minimum time without heartbeats before a node is marked down.
 const GRACE_MIN: Duration = Duration::from_secs(3);
-/// The same for a node whose daemon said that it restarts: long enough for an upgrade, and its containers run on.
+/// The grace period of a node whose daemon announced a restart. It is long enough for an upgrade,
+/// during which containers keep running.
 const RESTART: Duration = Duration::from_secs(60);
-/// Heartbeats in a row that may get lost.
+/// The grace period covers at least this many heartbeat periods.
 const GRACE_PERIODS: u32 = 4;
-/// The node timeouts that a cluster can be given.
+/// The allowed range of a cluster's node timeout.
 pub const NODE_TIMEOUTS: RangeInclusive<Duration> = GRACE_MIN..=Duration::from_secs(60 * 60);
-/// Heartbeats within a node timeout that was set. A longer timeout also makes the sessions tolerate longer pauses.
+/// The number of heartbeats per configured node timeout. A longer timeout also makes the sessions
+/// tolerate longer pauses.
 const TIMEOUT_PERIODS: u32 = 6;
-/// The longest heartbeat period that follows from a node timeout. Agents notice a lost leader after two periods.
+/// The longest heartbeat period derived from a node timeout. Agents notice a lost leader after two
+/// periods.
 const TIMEOUT_PERIOD_MAX: Duration = Duration::from_secs(5);
-/// The least time for which a node may be silent while its daemon's port accepts connections.
+/// The minimum time for which a node may miss heartbeats while its daemon's port still accepts
+/// connections.
 const OVERLOAD: Duration = Duration::from_secs(60);
-/// The tasks of a node that is down for so long are given up (swarm: 24 h).
+/// The time after which the tasks of a down node are orphaned, as in Swarm.
 const ORPHAN_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// What the leader knows of the nodes' sessions. Only in its memory: heartbeats never enter the log.
+/// The leader's record of node sessions. It exists only in memory; heartbeats are never written to
+/// the log.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Presence {
     /// When this manager became the leader, by its clock.
     pub leader_since: Timestamp,
-    /// When each node was last heard by this leader. The entry may stay when the session breaks: the grace runs from there. Without an
-    /// entry it runs from the moment that the node was marked as disconnected.
+    /// When this leader last received a message from each node. An entry may outlive its session,
+    /// and the grace period runs from that time. Without an entry, it runs from when the node was
+    /// marked disconnected.
     pub sessions: BTreeMap<NodeId, Timestamp>,
-    /// After how much silence a node is down; see [`grace`].
+    /// The time without heartbeats after which a node is down; see [`grace`].
     pub grace: Duration,
 }
 
-/// How often each of `nodes` nodes sends a heartbeat: every 500 ms in a small cluster, as rarely as the leader can bear in a large one.
+/// Returns the heartbeat period for a cluster of `nodes` nodes: 500 ms in a small cluster, and
+/// longer in a large one to limit the leader's load.
 #[must_use]
 pub fn heartbeat_period(nodes: usize) -> Duration {
     let millis = u64::try_from(nodes).unwrap_or(u64::MAX).saturating_mul(1_000) / HEARTBEATS_PER_SECOND;
     PERIOD_MIN.max(Duration::from_millis(millis))
 }
 
-/// After how much silence one of `nodes` nodes is down: 3 s in a small cluster, never less than 4 heartbeats.
+/// Returns the time without heartbeats after which a node is down: 3 s in a small cluster, and
+/// never less than 4 heartbeat periods.
 #[must_use]
 pub fn grace(nodes: usize) -> Duration {
     GRACE_MIN.max(heartbeat_period(nodes).saturating_mul(GRACE_PERIODS))
 }
 
-/// The heartbeat period and the node timeout that are in force.
+/// The effective heartbeat period and node timeout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
     /// How often each node sends a heartbeat.
     pub period: Duration,
-    /// After how much silence a node is down.
+    /// The time without heartbeats after which a node is down.
     pub grace: Duration,
 }
 
 impl Timing {
-    /// The timing of a cluster, from its size and its setting.
+    /// Returns a cluster's timing, based on its size and its configured node timeout.
     #[must_use]
     pub fn of(view: &View) -> Self {
         Self::new(view.node_count(), view.cluster().and_then(|cluster| cluster.node_timeout))
     }
 
-    /// A setting never shortens the times that a cluster of this size needs.
+    /// Computes the timing. A configured timeout never shortens the times that a cluster of this
+    /// size needs.
     #[must_use]
     pub fn new(nodes: usize, node_timeout: Option<Duration>) -> Self {
         let timeout = node_timeout.unwrap_or_default();
@@ -87,17 +101,19 @@ impl Timing {
     }
 }
 
-/// The time from which the grace of a silent node runs, given that its daemon's port accepted a connection at `accepted`.
+/// Returns the time from which a silent node's grace period runs, given that its daemon's port
+/// accepted a connection at `accepted`.
 ///
-/// The kernel of an overloaded host still accepts connections, while a dead host does not respond and a dead daemon refuses them. An accepted
-/// connection therefore counts as a heartbeat, but only for a limited time: a daemon that hangs must be declared down eventually.
+/// The kernel of an overloaded host still accepts connections, while a dead host does not respond
+/// and a dead daemon refuses them. An accepted connection therefore counts as a heartbeat, but only
+/// for a limited time: a daemon that hangs must be declared down eventually.
 #[must_use]
 pub fn last_sign_of_life(heard: Timestamp, accepted: Timestamp, grace: Duration) -> Timestamp {
     let extension = OVERLOAD.saturating_sub(grace).max(grace);
     accepted.clamp(heard, heard.plus(extension))
 }
 
-/// The step of a pass: what it finds is seen by the steps after it.
+/// Runs the liveness step of a pass. Later steps see its changes.
 pub(crate) fn step(draft: &mut Draft<'_>, presence: &Presence) {
     let (changes, wake_at) = liveness(draft.view, presence, draft.now);
     changes.into_iter().for_each(|change| draft.push(change));
@@ -106,7 +122,7 @@ pub(crate) fn step(draft: &mut Draft<'_>, presence: &Presence) {
     }
 }
 
-/// What is to be written about nodes now, and when to look again though nothing is heard.
+/// Returns the node status changes and orphaned tasks that are due now, and when to check again.
 #[must_use]
 pub fn liveness(view: &View, presence: &Presence, now: Timestamp) -> (Vec<Change>, Option<Timestamp>) {
     let mut changes = Vec::new();
@@ -129,31 +145,32 @@ pub fn liveness(view: &View, presence: &Presence, now: Timestamp) -> (Vec<Change
     (changes, wake_at)
 }
 
-/// What becomes of a node.
+/// The result of checking a node's liveness.
 enum Verdict {
     Rests,
     WaitUntil(Timestamp),
-    /// A state, why, and since when.
+    /// The new state, the reason, and the time from which the state applies.
     Becomes(NodeState, &'static str, Timestamp),
 }
 
 fn judge(node: &Node, heard: Option<Timestamp>, presence: &Presence, now: Timestamp) -> Verdict {
     let lead = presence.leader_since;
-    // A stamp of a leader whose clock was ahead says nothing.
+    // Ignore timestamps from a leader whose clock was ahead.
     let past = |at: Timestamp| if at <= now { at } else { Timestamp::default() };
     let since = past(node.status.since).max(past(node.meta.created));
     let down = |words| move || Verdict::Becomes(NodeState::Down, words, now);
     let back_by = if node.status.restarting { since.plus(RESTART) } else { Timestamp::default() };
     match (node.status.state, heard) {
         (NodeState::Down, _) => Verdict::Rests,
-        (_, Some(heard)) => unless_before(lead.max(heard).plus(presence.grace).max(back_by), now, down("was not heard within the grace")),
+        (_, Some(heard)) => unless_before(lead.max(heard).plus(presence.grace).max(back_by), now, down("no heartbeat within the node timeout")),
         (NodeState::Ready, None) => unless_before(lead.plus(presence.grace / 2), now, || {
-            // Either it has not come to this leader, which began to wait when it took over; or its session broke just now.
+            // Either the node never connected to this leader, so the wait began at the election, or
+            // its session has just ended.
             let never_came = since <= lead && now < lead.plus(presence.grace);
-            Verdict::Becomes(NodeState::Disconnected, "has no session", if never_came { lead } else { now })
+            Verdict::Becomes(NodeState::Disconnected, "no session with the leader", if never_came { lead } else { now })
         }),
         (NodeState::Disconnected | NodeState::Unknown, None) => {
-            unless_before(lead.max(since).plus(presence.grace).max(back_by), now, down("did not come back within the grace"))
+            unless_before(lead.max(since).plus(presence.grace).max(back_by), now, down("did not reconnect within the node timeout"))
         }
     }
 }
@@ -167,12 +184,12 @@ fn becomes(node: &Node, state: NodeState, message: &str, since: Timestamp) -> Ch
     Change::Node(node.id, NodeStep::Status(status))
 }
 
-/// When the tasks of a node are given up, if it is down.
+/// Returns when a node's tasks are orphaned, if the node is down.
 fn lost_for_good(node: &Node) -> Option<Timestamp> {
     (node.status.state == NodeState::Down).then(|| node.status.since.plus(ORPHAN_AFTER))
 }
 
-/// Whether a task on a node that is down is still to be there when the node comes back.
+/// Returns whether a task on a down node must be kept for the node's return.
 fn is_awaited(view: &View, node: &Node, task: &Task, now: Timestamp) -> bool {
     let policy = view.service(task.service).map(|service| service.spec.task.on_node_lost);
     let given_up = policy.map(|policy| enforce::given_up_at(policy, node.status.since));

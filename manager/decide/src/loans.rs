@@ -1,33 +1,38 @@
-//! Lends nodes blocks of attachable networks, takes them back, and takes in the names there (decision 32). Called by the dispatcher for the node that asks, which is not trusted.
+//! Address block leases: leases blocks of attachable networks to nodes for their standalone
+//! containers, releases them, and records the containers' DNS names (`docs/decisions/0032`). Called
+//! by the dispatcher on behalf of a node, which is not trusted.
 //!
-//! What else a node does with a block is not known here. Those of a node that is gone are released by allocate.
+//! The managers do not track how a node uses a block. `allocate` releases the blocks of removed
+//! nodes.
 
 use cluster_state::View;
 use cluster_types::{BlockOwner, Change, LentNames, Network, NetworkId, NetworkStep, NodeId, tellable_names};
 
 use crate::allocate::pools::Pools;
 
-/// Lent addresses with names that one network has at most: each host in it is sent all of them when one changes.
+/// The maximum number of named, leased addresses per network. Every host in the network receives
+/// all of them when one changes.
 const NAMED: usize = 1_024;
 
-/// Why nothing is lent. Clients of docker know the first words of each.
+/// The reason why a lease request failed. Docker clients recognize the first words of each message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// No network, or more than one, is called so.
+    /// The reference matches no network, or more than one.
     #[error("network {0} not found")]
     Unknown(String),
-    /// It is for services alone.
+    /// The network is not attachable, so only services can use it.
     #[error(
-        "Could not attach to network {0}: network {0} not manually attachable: make it with `docker network create -d overlay --attachable`, or \
-         `attachable: true` in its stack"
+        "Could not attach to network {0}: network {0} not manually attachable: create it with `docker \
+         network create -d overlay --attachable`, or set `attachable: true` in its stack"
     )]
     Closed(String),
-    /// The node has all that it may have, or the network has no block left.
+    /// The node has reached its limit, or the network has no free block.
     #[error("no available IPv4 addresses: {0}")]
     Spent(String),
 }
 
-/// The changes that give a loan its block, all or nothing; none when it has one.
+/// Returns the changes that allocate a block to a lease, which must be applied atomically. Returns
+/// no changes if the lease already has a block.
 pub fn lend(view: &View, node: NodeId, reference: &str, loan: u64) -> Result<Vec<Change>, Refusal> {
     let network = named(view, reference).ok_or_else(|| Refusal::Unknown(reference.to_owned()))?;
     let (name, limit, owner) = (&network.spec.name, network.loan_limit(), BlockOwner::Lent { node, loan });
@@ -40,7 +45,7 @@ pub fn lend(view: &View, node: NodeId, reference: &str, loan: u64) -> Result<Vec
     if network.lent_to(node) >= limit {
         let most = limit * (network.subnet.size() / network.block_count().max(1));
         return Err(Refusal::Spent(format!(
-            "a host has at most {most} plain containers in network {name}: use another host, or a service"
+            "a host can have at most {most} standalone containers in network {name}: use another host, or a service"
         )));
     }
     let mut pools = Pools::default();
@@ -48,7 +53,8 @@ pub fn lend(view: &View, node: NodeId, reference: &str, loan: u64) -> Result<Vec
     Ok(pools.drain())
 }
 
-/// The changes that end those of these loans that a node has.
+/// Returns the changes that release the given leases. Leases that the node does not hold are
+/// ignored.
 #[must_use]
 pub fn take_back(view: &View, node: NodeId, loans: &[u64]) -> Vec<Change> {
     let all = view.networks().flat_map(|network| network.loans().map(|(_, to, loan)| (network.id, to, loan)));
@@ -56,7 +62,8 @@ pub fn take_back(view: &View, node: NodeId, loans: &[u64]) -> Vec<Change> {
     meant.map(|(network, _, loan)| Change::Network(network, NetworkStep::TakeBack(node, loan))).collect()
 }
 
-/// The change that makes these the names in a node's blocks of a network; none when they are.
+/// Returns the change that sets the DNS names in a node's leased blocks of a network, or `None` if
+/// they are unchanged.
 pub fn take_names(view: &View, node: NodeId, network: NetworkId, told: &LentNames) -> Result<Option<Change>, Refusal> {
     let network = view.network(network).ok_or_else(|| Refusal::Unknown(network.to_string()))?;
     let own = |names: &LentNames| -> LentNames {
@@ -65,7 +72,7 @@ pub fn take_names(view: &View, node: NodeId, network: NetworkId, told: &LentName
     };
     let (old, new) = (own(&network.names), own(told));
     if network.names.len() - old.len() + new.len() > NAMED {
-        return Err(Refusal::Spent(format!("network {} has the names of {NAMED} plain containers already", network.spec.name)));
+        return Err(Refusal::Spent(format!("network {} has reached its limit of {NAMED} named standalone containers", network.spec.name)));
     }
     Ok((old != new).then_some(Change::Network(network.id, NetworkStep::Names(node, new))))
 }

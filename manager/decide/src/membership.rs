@@ -1,15 +1,16 @@
-//! From the roles that nodes should have to the Raft group that there is, one safe step at a time.
+//! Reconciles the Raft membership with the nodes' desired roles, one safe change at a time.
 //!
-//! The leader calls it whenever a role, a seat or the group changes, and carries out the one step that it names. No step of its own costs
-//! the quorum: the group after it always has a majority of members that the leader hears. [`can_remove_manager`] judges a user's wish
-//! before it is written.
+//! The leader calls this whenever a role, a node's Raft membership or the group changes, and
+//! performs the one change that it returns. No such change loses the quorum: a majority of the
+//! resulting voters is always reachable. [`can_remove_manager`] checks a user's request before it
+//! is written.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_state::View;
 use cluster_types::{NodeId, Role};
 
-/// The Raft group as the leader sees it, by Raft ids.
+/// The leader's view of the Raft group, by Raft ID.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Group {
     /// The leader itself.
@@ -18,44 +19,48 @@ pub struct Group {
     pub voters: BTreeSet<u64>,
     /// Members that only receive the log.
     pub learners: BTreeSet<u64>,
-    /// Members that answer now. The leader counts as one of them whether it is in the set or not.
+    /// Members that currently respond. The leader always counts as reachable, even if it is not in
+    /// the set.
     pub reachable: BTreeSet<u64>,
-    /// Learners that have all but the newest entries.
+    /// Learners that have caught up with all but the newest entries.
     pub caught_up: BTreeSet<u64>,
 }
 
-/// One change of the group.
+/// One change to the Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// A node with a seat starts to receive the log.
+    /// Adds a node as a learner, which starts receiving the log.
     AddLearner {
-        /// Whose seat it is.
+        /// The node to add.
         node: NodeId,
-        /// Its Raft id.
+        /// The node's Raft ID.
         raft_id: u64,
     },
-    /// A learner that has the log becomes a voter.
+    /// Promotes a learner that has caught up to a voter.
     Promote {
-        /// Its Raft id.
+        /// The learner's Raft ID.
         raft_id: u64,
     },
-    /// A member leaves the group, voter or learner.
+    /// Removes a voter or learner from the group.
     Remove {
-        /// Its Raft id.
+        /// The member's Raft ID.
         raft_id: u64,
     },
-    /// The leader is to leave: another one must lead first, which then takes it out.
+    /// Transfers leadership because the leader must leave. The new leader then removes it.
     TransferLeadership {
-        /// A voter that stays and answers.
+        /// A reachable voter that stays in the group.
         to: u64,
     },
 }
 
-/// The next step towards the roles that are wished; none when all is done, or when nothing is safe now.
+/// Returns the next change toward the desired roles, or `None` if the group is up to date or no
+/// change is safe now.
 ///
-/// The view must show all that was committed before this leader led: a seat that it does not know yet would be taken for one to remove.
-/// A leader that is not wanted hands over first: its removal may be half done already, and then it can make no other change. Next go members
-/// that do not answer (that only makes the majority smaller), then new ones come, and at last members that answer go.
+/// The view must include everything committed before this leader's term. Otherwise a member missing
+/// from the view would be removed. A leader that must leave transfers leadership first, because its
+/// removal may already be half done, which blocks all other changes. Next, unreachable members are
+/// removed (which only lowers the majority), then new members are added, and finally reachable
+/// members are removed.
 #[must_use]
 pub fn next(view: &View, group: &Group) -> Option<Step> {
     let wanted = seats(view);
@@ -80,7 +85,8 @@ fn transfer(wanted: &BTreeMap<u64, NodeId>, group: &Group) -> Option<Step> {
     (!wanted.contains_key(&group.own)).then_some(Step::TransferLeadership { to: *heir })
 }
 
-/// The Raft ids that are to vote: those of nodes that are managers and have a seat.
+/// Returns the Raft IDs that should be voters: those of nodes with the manager role and a Raft
+/// membership.
 fn seats(view: &View) -> BTreeMap<u64, NodeId> {
     let managers = view.nodes().filter(|node| node.spec.role == Role::Manager);
     managers.filter_map(|node| Some((node.manager.as_ref()?.raft_id, node.id))).collect()
@@ -91,7 +97,7 @@ impl Group {
         raft_id == self.own || self.reachable.contains(&raft_id)
     }
 
-    /// Whether a majority of the voters after the step answers.
+    /// Returns whether a majority of the voters is reachable after the change.
     fn survives(&self, step: Step) -> bool {
         let mut voters = self.voters.clone();
         match step {
@@ -103,33 +109,35 @@ impl Group {
     }
 }
 
-/// The smallest number that is more than half.
+/// Returns the smallest number that is more than half of `voters`.
 fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// Why a manager cannot be demoted, removed or let go.
+/// The reason why a manager cannot be demoted, be removed or leave.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// Nobody would hold the state.
-    #[error("it is the last manager: promote another node first")]
+    /// No manager would be left to hold the state.
+    #[error("the node is the last manager: promote another node first")]
     LastManager,
-    /// The others could not decide anything any more.
+    /// The remaining managers would have no quorum.
     #[error(
-        "of the {managers} managers left only {reachable} would answer, and {needed} are needed: bring one back or promote another node first"
+        "only {reachable} of the remaining {managers} managers would be reachable, but a quorum \
+         needs {needed}: bring a manager back online or promote another node first"
     )]
     Quorum {
-        /// Managers that would be left.
+        /// The number of remaining managers.
         managers: usize,
-        /// Of them, those that answer.
+        /// The number of remaining managers that are reachable.
         reachable: usize,
-        /// How many must answer.
+        /// The number that must be reachable.
         needed: usize,
     },
 }
 
-/// Whether a node may stop to be a manager (`node demote`, `node rm`, `leave`). `reachable` has the Raft ids of the members that answer,
-/// the leader among them. A node without a seat may always.
+/// Checks that a node can stop being a manager (`node demote`, `node rm`, `leave`). `reachable`
+/// holds the Raft IDs of the reachable members, including the leader. Always succeeds for a node
+/// that is not a Raft member.
 pub fn can_remove_manager(view: &View, node: NodeId, reachable: &BTreeSet<u64>) -> Result<(), Refusal> {
     let seats = seats(view);
     if !seats.values().any(|holder| *holder == node) {

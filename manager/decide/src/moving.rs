@@ -1,13 +1,16 @@
-//! Moves running replicas to other nodes without loss: those of drained nodes, and those that a rebalance wants elsewhere.
+//! Task migration: moves running replicas to other nodes without downtime, for node drains and
+//! rebalancing.
 //!
-//! One rule: a replacement comes first, in the same slot, and the old task stops when the replacement takes traffic. The two are on
-//! different nodes, so nothing that can be had once stands in their way, and a replacement without room leaves the old task running. Only
-//! the deadline of a drain ends a task without a replacement. A bounded number of slots of a service move at the same time; those that an
-//! update has in flight count. A move during an update takes the new spec, so that it is a step of that update and within its limits too;
-//! while the update is held, the task keeps its own spec.
+//! The replacement always starts first, in the same slot, and the old task stops once the
+//! replacement serves traffic. The two are on different nodes, so they never compete for exclusive
+//! resources. If the replacement cannot be scheduled, the old task keeps running. Only a drain's
+//! deadline stops a task without a replacement. The number of slots of a service that move at once
+//! is limited, and slots being updated count toward the limit. A migration during an update uses
+//! the new spec, so it is a step of the update and obeys its limits too. While the update is held,
+//! the task keeps its old spec.
 //!
-//! Called by the pass for services that changed, after enforce has stopped what need not be moved: tasks of global services and of jobs.
-//! It chooses no node: schedule does.
+//! The pass calls this for changed services, after `enforce` has stopped the tasks that need no
+//! migration: those of global services and jobs. `schedule` chooses the node.
 
 mod progress;
 
@@ -24,10 +27,10 @@ use crate::slots::Slot;
 
 pub use progress::{DrainProgress, drain_progress};
 
-/// A rebalance is a wish: a replacement that found no room for this long is taken back.
+/// A rebalance is best effort: a replacement that cannot be scheduled within this time is canceled.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Looks at each replicated service that changed, or whose tasks are on a node that did.
+/// Reconciles each replicated service that changed or has tasks on a node that changed.
 pub(crate) fn step(draft: &mut Draft<'_>) {
     for id in draft.services_due() {
         let replicated = |service: &Arc<Service>| matches!(service.spec.mode, ServiceMode::Replicated { .. });
@@ -37,11 +40,13 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
     }
 }
 
-/// Whether a task is to run on another node than its own. One on a lost node is not moved but replaced, if at all.
+/// Returns whether a task must move to another node. A task on a lost node is not migrated,
+/// although it may be replaced.
 pub(crate) fn leaves(draft: &Draft<'_>, task: &Task) -> bool {
-    // Hardly any node is drained: most tasks need no look at theirs.
+    // Few nodes are drained, so most tasks need no node lookup.
     let is_asked = task.relocate || task.node.is_some_and(|node| draft.view.is_drained(node));
-    // One that came back to a volume which was to move begins before it is looked at again.
+    // A task that returned to its volume after a canceled volume move starts before it is
+    // considered again.
     let comes_back = || task.status.state < TaskState::Running && draft.view.keeps_volume(task);
     is_asked && is_live(task) && task.holds_resources() && !comes_back() && !enforce::is_lost(task.node.and_then(|node| draft.node(node)))
 }
@@ -54,13 +59,13 @@ fn is_live(task: &Task) -> bool {
     task.is_wanted() && !task.status.state.is_terminal()
 }
 
-/// What a slot is to the moves of its service.
+/// The migration state of a slot.
 enum Turn<'a> {
-    /// Nothing moves.
+    /// No migration is needed.
     Rests,
-    /// It counts as in move: a replacement is on its way, for a move or for an update.
+    /// A replacement is starting, for a migration or an update. The slot counts toward the limit.
     Moves,
-    /// Its task waits to be moved.
+    /// The slot's task is waiting to be moved.
     Waits(Slot<'a>, &'a Arc<Task>),
 }
 
@@ -75,7 +80,7 @@ fn advance(draft: &mut Draft<'_>, service: &Service) {
             Turn::Waits(slot, task) => waiting.push((slot, task)),
         }
     }
-    // What takes no traffic is moved first.
+    // Move the tasks that serve no traffic first.
     waiting.sort_by_key(|(slot, task)| (task.status.is_serving(), slot.place()));
     for (slot, task) in waiting {
         if in_move < limit(draft, service, task) {
@@ -97,13 +102,14 @@ fn look<'a>(draft: &mut Draft<'_>, service: &Service, staleness: &mut Staleness,
         return is_updated();
     }
     let is_replaced = staying.iter().any(|task| task.status.is_serving());
-    // Of several, the newest that takes traffic; else the oldest, which has had most time to.
+    // Keep the newest task that serves traffic, or else the oldest, which has had the most time to
+    // become ready.
     let runs = || leaving.iter().filter(|task| task.status.state == TaskState::Running);
     let kept = runs().rfind(|task| task.status.is_serving()).or_else(|| runs().next());
     let deadline = kept.and_then(|task| deadline(draft, task));
     let kept = kept.filter(|_| !is_replaced && deadline.is_none_or(|at| at > draft.now)).copied();
     for task in leaving.iter().filter(|task| kept.is_none_or(|kept| kept.id != task.id)) {
-        stop(draft, task, if is_replaced { "its replacement has taken over" } else { "it leaves its node at once" });
+        stop(draft, task, if is_replaced { "the task's replacement has taken over" } else { "stopping the task without waiting for a replacement" });
     }
     let Some(kept) = kept else { return is_updated() };
     if let Some(at) = deadline {
@@ -116,15 +122,16 @@ fn look<'a>(draft: &mut Draft<'_>, service: &Service, staleness: &mut Staleness,
     }
 }
 
-/// The common case, which must cost nothing.
+/// Returns whether the slot has at most one wanted task, which need not move. This is the common
+/// case and must be cheap.
 fn stays_alone(draft: &Draft<'_>, slot: Slot<'_>) -> bool {
     let mut wanted = slot.wanted();
     let first = wanted.next();
     wanted.next().is_none() && first.is_none_or(|task| !leaves(draft, task))
 }
 
-/// Whether an update has the slot in flight: it has two tasks, also when the update was paused meanwhile, or its task of the new spec, in
-/// place of another, takes no traffic yet.
+/// Returns whether the slot is being updated: it has two live tasks (even if the update has since
+/// been paused), or its updated task does not serve traffic yet.
 fn is_in_update(service: &Service, slot: Slot<'_>) -> bool {
     if slot.wanted().filter(|task| is_live(task)).count() > 1 {
         return true;
@@ -135,8 +142,8 @@ fn is_in_update(service: &Service, slot: Slot<'_>) -> bool {
     slot.wanted().any(is_coming) && slot.0.iter().any(|task| !is_new(task))
 }
 
-/// Ends a move whose cause is gone. The replacement stays if it takes traffic; otherwise it is taken back. An update also has two tasks in a
-/// slot for a while. Those are left to the update.
+/// Finishes a migration that is no longer needed. The replacement is kept if it serves traffic, and
+/// canceled otherwise. Slots that have two tasks because of an update are left to the update.
 fn keep_one(draft: &mut Draft<'_>, staleness: &mut Staleness, staying: &[&Arc<Task>]) {
     let Some((newest, older @ [_, ..])) = staying.split_last() else { return };
     let is_current = !staleness.is_stale(draft, newest);
@@ -146,9 +153,9 @@ fn keep_one(draft: &mut Draft<'_>, staleness: &mut Staleness, staying: &[&Arc<Ta
         return;
     }
     if newest.status.is_serving() {
-        same.into_iter().for_each(|task| stop(draft, task, "its replacement has taken over"));
+        same.into_iter().for_each(|task| stop(draft, task, "the task's replacement has taken over"));
     } else {
-        stop(draft, newest, "the task that it was to replace stays");
+        stop(draft, newest, "migration canceled: the original task keeps running");
     }
 }
 
@@ -157,12 +164,13 @@ fn stop(draft: &mut Draft<'_>, task: &Task, why: &str) {
     draft.stop(task);
 }
 
-/// From when on a task is stopped although nothing replaces it.
+/// Returns the time at which a task is stopped even without a replacement.
 fn deadline(draft: &Draft<'_>, task: &Task) -> Option<Timestamp> {
     task.node.and_then(|node| draft.node(node)).filter(|node| is_drained(node)).and_then(|node| node.spec.drain.deadline)
 }
 
-/// Takes back a rebalance that finds no room. A drain waits for room until its deadline.
+/// Cancels a rebalance whose replacement cannot be scheduled, and returns whether it did. A drain
+/// instead waits until its deadline.
 fn give_up(draft: &mut Draft<'_>, task: &Task, replacement: &Task) -> bool {
     let stays = task.node.and_then(|node| draft.node(node)).is_none_or(|node| !is_drained(node));
     let waits = replacement.why_unplaced().is_some()
@@ -175,12 +183,12 @@ fn give_up(draft: &mut Draft<'_>, task: &Task, replacement: &Task) -> bool {
         draft.wake(until, task.service);
         return false;
     }
-    stop(draft, replacement, "the rebalance found no room for it");
+    stop(draft, replacement, "rebalance canceled: no node has capacity for the task");
     draft.push(Change::Task(task.id, TaskStep::Relocate(false)));
     true
 }
 
-/// How many slots of the service may be in move when this task joins them.
+/// Returns how many of the service's slots may be moving at once, including this task's.
 fn limit(draft: &Draft<'_>, service: &Service, task: &Task) -> u64 {
     let drained = task.node.and_then(|node| draft.node(node)).filter(|node| is_drained(node));
     match (drained, service.spec.update.parallelism) {
@@ -190,14 +198,16 @@ fn limit(draft: &Draft<'_>, service: &Service, task: &Task) -> u64 {
     }
 }
 
-/// Makes the replacement, or waits until it may. The first one starts without delay; one that failed is followed as after a failed restart.
+/// Creates the replacement, or schedules a wake-up for when it may be created. The first attempt
+/// starts immediately; after a failure, the restart backoff applies.
 fn begin(draft: &mut Draft<'_>, service: &Service, slot: Slot<'_>, old: &Task) {
     let spec_version = service.successor_version(old);
     let policy = &service.spec.task.restart;
     let newest = slot.newest();
     let ended = matches!(newest.status.state, TaskState::Complete | TaskState::Failed | TaskState::Rejected);
     let has_failed = newest.id != old.id && ended && newest.spec_version == spec_version;
-    // It may have ended within its own delay: a missing image must not be asked for without a pause.
+    // The replacement may have failed during its own delay. A missing image must not be retried in
+    // a tight loop.
     let until = newest.meta.created.plus(policy::delay(policy, newest.failures));
     if let Some(until) = policy::ahead(policy, newest.failures, until, draft.now).filter(|_| has_failed) {
         return draft.wake(until, service.id);
@@ -214,7 +224,7 @@ fn begin(draft: &mut Draft<'_>, service: &Service, slot: Slot<'_>, old: &Task) {
     if let Some(at) = not_before {
         draft.wake(at, service.id);
     }
-    draft.note(ObjectKey::Task(old.id), "it moves to another node: its replacement starts first".to_owned());
+    draft.note(ObjectKey::Task(old.id), "moving the task to another node: starting its replacement first".to_owned());
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The subnet of a new network, and how much of a network is in use. Called by the control API; blocks and addresses are given by allocate.
+//! Chooses the subnet of a new network and reports a network's address usage. Called by the control
+//! API. `allocate` assigns blocks and addresses.
 
 use std::net::Ipv4Addr;
 
@@ -7,21 +8,22 @@ use cluster_types::{Network, NetworkSpec, Subnet};
 
 use crate::validate::Problem;
 
-/// Ranges that no network can have, with what they are.
+/// The address ranges that no network may use, with their descriptions.
 const RESERVED: [(u8, u8, &str); 3] = [(0, 8, "this host"), (127, 8, "loopback"), (224, 3, "multicast and reserved addresses")];
 
-/// How many addresses of a network are in use.
+/// The address usage of a network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Usage {
-    /// By tasks that are placed and have not ended.
+    /// Addresses used by scheduled tasks that have not finished.
     pub tasks: u64,
-    /// By services.
+    /// Addresses used as service VIPs.
     pub services: u64,
-    /// By nobody, and not lent to a node.
+    /// Addresses that are neither used nor leased to a node.
     pub free: u64,
 }
 
-/// The subnet that a new network gets: the one that its spec asks for, if it can have that, or the first free part of the pool.
+/// Returns the subnet for a new network: the requested subnet if it is available, or the first free
+/// subnet of the pool if none is requested.
 pub fn subnet(view: &View, spec: &NetworkSpec) -> Result<Subnet, Problem> {
     match spec.subnet {
         Some(asked) => match refusal(view, asked) {
@@ -32,7 +34,7 @@ pub fn subnet(view: &View, spec: &NetworkSpec) -> Result<Subnet, Problem> {
     }
 }
 
-/// How much of a network is in use.
+/// Returns a network's address usage.
 #[must_use]
 pub fn usage(view: &View, network: &Network) -> Usage {
     let mut usage = Usage::default();
@@ -49,14 +51,14 @@ pub fn usage(view: &View, network: &Network) -> Usage {
 
 fn refusal(view: &View, asked: Subnet) -> Option<String> {
     if let Some((_, what)) = reserved().find(|(range, _)| range.overlaps(asked)) {
-        return Some(format!("cannot be a network's: {what} are there"));
+        return Some(format!("overlaps a reserved range ({what})"));
     }
     let nodes = view.cluster().map(|cluster| cluster.network.nodes());
     if let Some(nodes) = nodes.filter(|nodes| nodes.overlaps(asked)) {
-        return Some(format!("meets {nodes}, where the nodes have their own addresses"));
+        return Some(format!("overlaps {nodes}, which is reserved for the addresses of the nodes"));
     }
     let other = view.networks().find(|other| other.subnet.overlaps(asked))?;
-    Some(format!("meets {}, the subnet of network {}", other.subnet, other.spec.name))
+    Some(format!("overlaps {}, the subnet of network {}", other.subnet, other.spec.name))
 }
 
 fn reserved() -> impl Iterator<Item = (Subnet, &'static str)> {
@@ -66,11 +68,11 @@ fn reserved() -> impl Iterator<Item = (Subnet, &'static str)> {
 }
 
 fn choose(view: &View) -> Result<Subnet, Problem> {
-    let pool = view.cluster().map(|cluster| cluster.network).ok_or_else(|| problem("there is no cluster yet".to_owned()))?;
+    let pool = view.cluster().map(|cluster| cluster.network).ok_or_else(|| problem("the cluster has not been initialized yet".to_owned()))?;
     let mut taken: Vec<Subnet> = view.networks().map(|network| network.subnet).chain([pool.nodes()]).collect();
     taken.sort_unstable();
     let mut index = 0;
-    // Jumps over what is taken, so that it takes no more turns than there are networks.
+    // Skip past each used subnet, so that there are no more iterations than networks.
     while let Some(part) = pool.pool.part(pool.network_prefix, index) {
         match taken.iter().find(|taken| taken.overlaps(part)) {
             None => return Ok(part),
@@ -78,7 +80,7 @@ fn choose(view: &View) -> Result<Subnet, Problem> {
         }
     }
     let (pool, prefix) = (pool.pool, pool.network_prefix);
-    Err(problem(format!("the pool {pool} has no free /{prefix} any more: remove a network, or name a subnet that nothing else uses")))
+    Err(problem(format!("the address pool {pool} has no free /{prefix} subnet: remove a network, or specify an unused subnet")))
 }
 
 fn problem(reason: String) -> Problem {

@@ -1,10 +1,13 @@
-//! What each node must know to carry its part of the cluster's traffic. Called by the dispatcher.
+//! Builds each node's network view: the data that it needs to forward the cluster's traffic. Called
+//! by the dispatcher.
 //!
-//! A view is made of a [`Fabric`], which holds what the views of all nodes share and follows the events, so that one node's view costs no
-//! walk over services or tasks that it does not need. [`concerns`] says whose view an event can change at all.
+//! Views are built from a [`Fabric`], which holds the parts shared by all nodes and is updated from
+//! events, so building one view does not scan unrelated services or tasks. [`concerns`] determines
+//! whose views an event can change.
 //!
-//! Traffic goes to tasks that run and are to go on running. One whose node is not ready gets none from other nodes, as long as another task
-//! of its service and network is on a node that is.
+//! Traffic goes to tasks that are running and not stopping. A task on a node that is not ready gets
+//! no traffic from other nodes, as long as the service has another task in the network on a ready
+//! node.
 
 mod concerns;
 mod fabric;
@@ -18,19 +21,21 @@ use cluster_types::{DesiredState, NodeId, Task, ViewItems, bug};
 pub use self::concerns::{Concerned, concerns};
 pub use self::fabric::Fabric;
 
-/// The view of one node, from nothing: for tests and single looks. Empty for a node that has no number yet.
+/// Builds one node's view from scratch, for tests and one-off queries. Empty if the node has no
+/// overlay number yet.
 #[must_use]
 pub fn wanted(view: &View, node: NodeId) -> ViewItems {
     Fabric::for_node(view, node).wanted(view, node)
 }
 
-/// Whether a task takes traffic: it runs, no health or readiness check says otherwise, and nobody wants it to stop.
+/// Returns whether a task receives traffic: it is running, passes its health and readiness checks,
+/// and is not stopping.
 fn takes_traffic(task: &Task) -> bool {
     let goes_on = task.desired <= DesiredState::Running || bug!(EndpointStays);
     task.status.is_serving() && goes_on && !task.addresses.is_empty()
 }
 
-/// Whether its node must carry the networks of a task.
+/// Returns whether the task's node must be attached to the task's networks.
 fn is_attached(task: &Task) -> bool {
     task.holds_resources() && !task.addresses.is_empty()
 }

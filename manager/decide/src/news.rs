@@ -1,10 +1,11 @@
-//! What people are told of an event: `cluster events`.
+//! Converts state changes into the user-facing events that `cluster events` shows.
 //!
-//! News is what somebody did, and what somebody may have to act on. No news is what the cluster notes for itself: addresses and blocks, books
-//! of jobs, states that a task only passes through, a node's words about itself. All follows from the events, so that every manager tells the
-//! same.
+//! Events cover users' actions and conditions that may need attention. Internal bookkeeping is left
+//! out: addresses and blocks, job progress, transient task states and node descriptions. Events are
+//! derived only from state changes, so every manager reports the same ones.
 //!
-//! Called by each manager for all that it applies. The words are short, for thousands of them are kept.
+//! Each manager calls this for every change that it applies. Messages are short, because thousands
+//! of them are kept in memory.
 
 mod certificate;
 mod cluster;
@@ -21,12 +22,12 @@ use cluster_types::{Content, Event, EventKind, Object, ObjectKey, ObjectKind};
 
 pub use names::Names;
 
-/// Longest words, in bytes: what a node or a user says may be longer.
+/// The maximum length of a message. Text from nodes or users may be longer, and is truncated.
 const WORDS: usize = 300;
 
-/// The nouns of what there is news of.
+/// The object types that events can be about.
 pub const TYPES: &[&str] = &["certificate", "cluster", "config", "image", "network", "node", "secret", "service", "task", "volume"];
-/// What happens to them, in one word each. Of a task it is the state that it reached, or what its checks say.
+/// The event actions. For a task, the action is the state that it reached or its health status.
 pub const ACTIONS: &[&str] = &[
     "create",
     "update",
@@ -42,24 +43,25 @@ pub const ACTIONS: &[&str] = &[
     "orphaned",
 ];
 
-/// One thing that happened.
+/// A user-facing event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct News {
-    /// What it happened to.
+    /// The object that the event is about.
     pub about: ObjectKey,
     /// One of [`TYPES`].
     pub noun: &'static str,
-    /// The name of that.
+    /// The object's name.
     pub name: String,
     /// One of [`ACTIONS`].
     pub action: &'static str,
-    /// What happened, to be read behind kind and name: `failed on m2: exit code 1`.
+    /// The message, which follows the type and name: `failed on m2: exit code 1`.
     pub words: String,
-    /// Single facts, by keys that stay. What else it is about has the noun as its key, and `.id` behind it for the id.
+    /// Attributes with stable keys. A related object's name has its type as the key, and its ID has
+    /// the same key followed by `.id`.
     pub facts: Vec<(&'static str, String)>,
 }
 
-/// What the files beside say of an event.
+/// The description of an event that a submodule produces.
 struct Told {
     action: &'static str,
     words: String,
@@ -78,7 +80,7 @@ impl Told {
 }
 
 impl News {
-    /// What is to be told of an event, if anything.
+    /// Returns the user-facing event for a state change, if there is one.
     #[must_use]
     pub fn of(event: &Event, names: &Names) -> Option<Self> {
         let before = event.before.as_ref().filter(|_| event.kind == EventKind::Updated);
@@ -90,10 +92,10 @@ impl News {
             Object::Service(service) => (service.spec.name.clone(), service::tell(service, before.and_then(Object::service), is_gone)),
             Object::Network(network) => (network.spec.name.clone(), network::tell(network, before.and_then(Object::network), is_gone)),
             Object::Named(named) => match &named.content {
-                // Only operators may see those, and readers see the news.
+                // Only operators may see tokens, but read-only users can see events.
                 Content::Token(_) => return None,
                 Content::Value(_) => (named.name.clone(), value::tell(named, is_gone)),
-                // Its tag is the news.
+                // The tag's event covers the manifest.
                 Content::Manifest(_) => return None,
                 Content::Login(login) => {
                     (named.name.clone(), Some(Told::new(if is_gone { "removed" } else { "set" }, format!("user {}", login.user))))
@@ -109,7 +111,7 @@ impl News {
                     (named.name.clone(), volume::tell(volume, before, is_gone, names))
                 }
             },
-            // Its record is forgotten some time after its end.
+            // A task's record is deleted some time after it finishes, which is not an event.
             Object::Task(_) if is_gone => return None,
             Object::Task(task) => (names.task(task), task::tell(task, before.and_then(Object::task), names)),
         };
@@ -118,8 +120,8 @@ impl News {
         Some(Self { about: event.object.key(), noun, name, action, words, facts })
     }
 
-    /// Whether it is about an object, or about something that belongs to it: a task belongs to its service and to its node. `text` is a name or
-    /// the beginning of an id.
+    /// Returns whether the event is about an object or something that belongs to it. A task belongs
+    /// to its service and its node. `text` is a name or an ID prefix.
     #[must_use]
     pub fn concerns(&self, kind: ObjectKind, text: &str) -> bool {
         let is_it = self.about.kind() == kind && (self.name == text || self.about.id().starts_with(text));
@@ -130,7 +132,7 @@ impl News {
         is_it || self.facts.iter().any(means)
     }
 
-    /// About how many bytes of memory it takes.
+    /// Returns the approximate memory size in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         let facts: usize = self.facts.iter().map(|(_, value)| size_of::<(&str, String)>() + value.len()).sum();
@@ -138,7 +140,7 @@ impl News {
     }
 }
 
-/// `: why`, or nothing.
+/// Returns `: why`, or an empty string if `why` is empty.
 fn because(why: &str) -> String {
     if why.is_empty() { String::new() } else { format!(": {why}") }
 }

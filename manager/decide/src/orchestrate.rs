@@ -1,7 +1,8 @@
-//! As many tasks as a service asks for: fills places that are free, and takes tasks away from places that are too many.
+//! The orchestrator: keeps the requested number of tasks for each service by filling empty slots
+//! and removing surplus ones. It also removes the tasks of deleted services.
 //!
-//! It does not say on which node a replica runs (schedule does), nor replaces tasks of an older spec (rollout does) or tasks that ended
-//! (restart does). Tasks of a service that is gone are removed here.
+//! Other steps choose nodes (`schedule`), replace outdated tasks (`rollout`) and replace finished
+//! tasks (`restart`).
 
 mod global;
 mod replicated;
@@ -12,7 +13,7 @@ use cluster_types::{DesiredState, Service, ServiceMode, Task};
 
 use crate::draft::Draft;
 
-/// Replicated services that changed: slots by number.
+/// Reconciles the slots of the replicated services that changed.
 pub(crate) fn replicated(draft: &mut Draft<'_>) {
     for id in draft.services_due() {
         match draft.service(id) {
@@ -28,7 +29,8 @@ pub(crate) fn replicated(draft: &mut Draft<'_>) {
     }
 }
 
-/// Global services that changed, on all nodes; all others on the nodes that changed.
+/// Reconciles changed global services on all nodes, and other global services on the nodes that
+/// changed.
 pub(crate) fn global(draft: &mut Draft<'_>) {
     let due = draft.services_due();
     let nodes = draft.nodes_due();
@@ -44,7 +46,7 @@ pub(crate) fn global(draft: &mut Draft<'_>) {
     }
 }
 
-/// The record goes too, once the task has ended.
+/// Marks tasks for removal. Each record is deleted once its task has finished.
 fn remove_all(draft: &mut Draft<'_>, tasks: &[Arc<Task>]) {
     for task in tasks {
         draft.desire(task, DesiredState::Remove);

@@ -1,7 +1,9 @@
-//! One pass of all deciders, in order. Each step sees what the steps before it decided, through the draft.
+//! One reconciliation pass: runs all steps in order. Each step sees the decisions of earlier steps
+//! through the draft.
 //!
-//! Called by the leader loop whenever an event or a due timer wakes it. Running it again on the state that its plan led to gives an empty
-//! plan, and any leader gives the same plan for the same view, time and seed.
+//! The leader loop calls it after each event or expired timer. A second pass on the resulting state
+//! produces an empty plan, and every leader produces the same plan for the same view, time and
+//! seed.
 
 use cluster_state::View;
 use cluster_types::{Change, ObjectKey, Timestamp};
@@ -10,30 +12,32 @@ use crate::draft::Draft;
 use crate::liveness::Presence;
 use crate::{Dirty, allocate, enforce, job, liveness, moving, orchestrate, reap, rebalance, restart, rollout, schedule, sealing, sidecar};
 
-/// What a pass wants.
+/// The result of a pass.
 #[derive(Debug, Clone, Default)]
 pub struct Plan {
-    /// To be proposed in this order, with `EntryMode::Each`: a stale change is refused when it is applied, the others hold.
+    /// The changes to propose, in order, with `EntryMode::Each`: a stale change is rejected when it
+    /// is applied, and the others still take effect.
     pub changes: Vec<Change>,
-    /// When to look again though nothing happens.
+    /// When to run the next pass if no event arrives.
     pub wake_at: Option<Timestamp>,
-    /// What was decided, for the log.
+    /// Log messages about the decisions.
     pub notes: Vec<Note>,
-    /// What the next pass must look at even if no event names it: running timers and tasks without room. The leader loop notes its events
-    /// on top of this; when it could not propose all of the changes, it goes on with [`Dirty::all`] instead.
+    /// The objects that the next pass must reconcile even without an event: those with pending
+    /// timers or unschedulable tasks. The leader loop adds new events to this set. If it could not
+    /// propose all changes, it uses [`Dirty::all`] instead.
     pub carry: Dirty,
 }
 
-/// A few words about a decision.
+/// A log message about a decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Note {
-    /// What it is about.
+    /// The object that the message is about.
     pub about: ObjectKey,
-    /// The words.
+    /// The message.
     pub text: String,
 }
 
-/// Decides all that is to be decided now. `seed` is only the source of jitter; ids come from the view's index.
+/// Runs one pass. `seed` is used only for jitter; IDs are derived from the view's index.
 #[must_use]
 pub fn pass(view: &View, now: Timestamp, seed: u64, dirty: &Dirty, presence: &Presence) -> Plan {
     let mut draft = Draft::new(view, now, seed, dirty);

@@ -1,9 +1,11 @@
-//! What a change of a service would do, computed by the real passes on a copy of the state: a dry run. Called by the control API, off the
-//! leader loop, since a preview of a large service costs several passes.
+//! Dry runs of service changes, computed by running real passes on a copy of the state. Called by
+//! the control API outside the leader loop, because previewing a large service takes several
+//! passes.
 //!
-//! Nodes are simulated: they run what they are given at once and stop what they are told to, so the preview says where tasks would go and
-//! which would wait, not whether they would run well. Other services are left alone. An update is previewed in at most [`BATCHES`] batches,
-//! whatever its parallelism; its delays cost no time.
+//! Simulated nodes start and stop tasks immediately, so a preview shows where tasks would run and
+//! which would stay pending, but not whether they would be healthy. The tasks of other services are
+//! not simulated. An update is previewed in at most [`MAX_PREVIEW_BATCHES`] batches regardless of
+//! its parallelism, and its delays are skipped.
 
 mod fields;
 mod scratch;
@@ -22,45 +24,48 @@ use crate::schedule::fits_never;
 
 pub use self::fields::{FieldChange, changes};
 
-/// Most batches of an update that a preview goes through.
+/// The maximum number of update batches in a preview.
 pub const BATCHES: u64 = 10;
 
-/// What a user would do.
+/// The change to preview.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Wish {
-    /// Make a service.
+    /// Create a service.
     Create(ServiceSpec),
-    /// Give a service another spec, a mere number of replicas included.
+    /// Change a service's spec, which includes scaling it.
     Update(ServiceId, ServiceSpec),
 }
 
-/// What would come of it.
+/// The predicted result of a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Preview {
-    /// Log index of the state that it was computed on.
+    /// The log index of the state that the preview is based on.
     pub index: Version,
-    /// Version of the service that it was computed on: whoever applies it names this one. None for a new service.
+    /// The service version that the preview is based on, to be passed when applying the change.
+    /// `None` for a new service.
     pub version: Option<Version>,
     /// The fields of the spec that change.
     pub fields: Vec<FieldChange>,
-    /// Tasks that would be placed, by node.
+    /// The number of tasks that would start, by node.
     pub starts: BTreeMap<NodeId, u64>,
-    /// Tasks of now that would be stopped, by node.
+    /// The number of current tasks that would stop, by node.
     pub stops: BTreeMap<NodeId, u64>,
-    /// Tasks of now that would stay as they are.
+    /// The number of current tasks that would keep running.
     pub kept: u64,
-    /// How many tasks would wait, by the reason.
+    /// The number of tasks that would stay pending, by reason.
     pub waits: BTreeMap<String, u64>,
-    /// Why it could not run even in an empty cluster.
+    /// The reason why the service could not run even in an empty cluster.
     pub never: Option<String>,
-    /// How far an update would get by itself: one with canaries waits to be promoted. None when nothing is replaced.
+    /// The state that the update would reach unattended; an update with canaries waits for
+    /// promotion. `None` if no tasks are replaced.
     pub update: Option<UpdateState>,
-    /// Whether it would come to rest; if not, the figures are those of the beginning.
+    /// Whether the simulation converged. If not, the counts cover only its beginning.
     pub settles: bool,
 }
 
 impl Preview {
-    /// The preview of a change, or why apply would refuse it. Whether the spec makes sense is for [`crate::validate`], before.
+    /// Previews a change, or returns the reason why applying it would be rejected. The spec must
+    /// already have passed [`crate::validate`].
     pub fn of(view: &View, now: Timestamp, wish: &Wish) -> Result<Self, Rejection> {
         let (id, old, change) = match wish {
             Wish::Create(spec) => {
@@ -92,7 +97,8 @@ impl Preview {
     }
 }
 
-/// The spec with batches so large that a preview stays cheap. Tasks are not replaced for a difference in how they are replaced.
+/// Returns the spec with batches large enough to keep the preview cheap. Changing the update
+/// settings does not itself replace tasks.
 fn hasten(spec: &ServiceSpec) -> ServiceSpec {
     let mut spec = spec.clone();
     let replicas = if let ServiceMode::Replicated { replicas } = spec.mode { replicas } else { 0 };

@@ -1,24 +1,27 @@
-//! How far a session's node has come with its network view. The dispatcher keeps one for each session, for [`crate::drain`].
+//! Tracks which network view a node has applied. The dispatcher keeps one tracker per session, for
+//! [`crate::drain`].
 //!
-//! A node acknowledges the views that it was sent. A look that found nothing new sends nothing and needs no acknowledgement: a node that has
-//! the last view that was sent has also that of every state which was looked at since. A drain counts on it: a task that no view of the
-//! node shows any more is out of its data path.
+//! A node acknowledges the views that it receives. A state that does not change the view sends
+//! nothing and needs no acknowledgment, so a node that has the latest view is current for every
+//! state evaluated since. Connection draining relies on this: a task that is no longer in the
+//! node's view is out of its data path.
 
 use cluster_types::Version;
 
-/// See the module.
+/// The versions of the network views that were sent to a node and acknowledged by it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Progress {
-    /// Version of the last view that was sent.
+    /// The version of the last view sent.
     sent: Version,
-    /// The newest state that was looked at.
+    /// The newest state that was evaluated.
     looked: Version,
     /// The newest version that the node applied.
     acknowledged: Version,
 }
 
 impl Progress {
-    /// A state was looked at, and its view is sent now, or is the one that was sent last.
+    /// Records that the state at `index` was evaluated. `sends` is true if that produced a new
+    /// view.
     pub fn look(&mut self, index: Version, sends: bool) {
         self.looked = self.looked.max(index);
         if sends {
@@ -26,14 +29,14 @@ impl Progress {
         }
     }
 
-    /// The node applied a view. One that was not sent yet says nothing.
+    /// Records that the node applied a view. Versions that have not been sent are ignored.
     pub fn acknowledge(&mut self, version: Version) {
         if version <= self.sent {
             self.acknowledged = self.acknowledged.max(version);
         }
     }
 
-    /// The newest state whose view the node has applied.
+    /// Returns the newest state whose view the node has applied.
     #[must_use]
     pub fn applied(&self) -> Version {
         if self.acknowledged >= self.sent { self.looked } else { self.acknowledged }
@@ -68,11 +71,12 @@ mod tests {
     }
 
     proptest::proptest! {
-        /// Against a node that applies views in the order in which they come: it never has less than is said.
+        /// For a node that applies views in order, the tracker never reports more than the node has
+        /// applied.
         #[test]
         fn a_node_has_what_it_is_said_to_have(steps in proptest::collection::vec((0_u8..4, 1_u64..4), 0..40)) {
             let (mut progress, mut index, mut way, mut has) = (Progress::default(), 0, std::collections::VecDeque::new(), 0);
-            // Which view each state has: the index of the state that it came with.
+            // Maps each state to the index at which its view was sent.
             let mut views = std::collections::BTreeMap::from([(0, 0)]);
             for (step, ahead) in steps {
                 match step {

@@ -1,5 +1,6 @@
-//! Whether a service reaches into the hosts that run it: then whoever may change or enter it may do everything there, and through a manager's
-//! host in the whole cluster. Asked where the caller may do less than the operator.
+//! Determines whether a service has access to the hosts that run it. Anyone who can change such a
+//! service or run commands in it controls those hosts, and through a manager's host, the whole
+//! cluster. Checked when the caller has fewer rights than an operator.
 
 use cluster_state::View;
 use cluster_types::{
@@ -8,10 +9,10 @@ use cluster_types::{
 
 use crate::template;
 
-/// The label of a container that says what it may do at docker's socket, if it mounts that.
+/// The container label that sets the access level to the Docker socket, if the container mounts it.
 pub(crate) const DOCKER_ACCESS: &str = "cluster.docker-access";
 
-/// Docker's default capabilities: with these a process gets no further than its container.
+/// Docker's default capabilities, which give a process no access outside its container.
 const HARMLESS: [&str; 14] = [
     "AUDIT_WRITE",
     "CHOWN",
@@ -29,8 +30,9 @@ const HARMLESS: [&str; 14] = [
     "SYS_CHROOT",
 ];
 
-/// What reaches into the hosts, for people; empty when nothing does. All fields are named, so that a new one does not compile until somebody
-/// has thought about what it opens.
+/// Describes each kind of host access that a spec grants. Returns an empty list if it grants none.
+/// All fields are destructured, so that a new field does not compile until its host access has been
+/// considered.
 #[must_use]
 pub fn reaches(spec: &ServiceSpec) -> Vec<String> {
     let TaskSpec {
@@ -45,7 +47,7 @@ pub fn reaches(spec: &ServiceSpec) -> Vec<String> {
         generic: _,
         on_node_lost: _,
     } = &spec.task;
-    let network = (*network == NetworkMode::Host).then(|| "the network of its host".to_owned());
+    let network = (*network == NetworkMode::Host).then(|| "host networking".to_owned());
     network.into_iter().chain(container_reaches(container)).collect()
 }
 
@@ -71,7 +73,7 @@ fn container_reaches(spec: &ContainerSpec) -> Vec<String> {
         no_new_privileges: _,
         cap_drop: _,
         ulimits: _,
-        // Only those of the container's own namespaces are accepted at all.
+        // Validation accepts only the sysctls of the container's own namespaces.
         sysctls: _,
         stop_signal: _,
         stop_grace: _,
@@ -91,13 +93,15 @@ fn container_reaches(spec: &ContainerSpec) -> Vec<String> {
     });
     let plain = |name: &String| name.to_ascii_uppercase().trim_start_matches("CAP_").to_owned();
     let capabilities = cap_add.iter().map(plain).filter(|name| !HARMLESS.contains(&name.as_str()));
-    // Its host sends the output, from an address that other hosts trust and to wherever the spec says.
-    let receiver = logging.driver.sends().then(|| format!("the log driver {}, for which its host speaks", logging.driver.word()));
-    // Also without the mount: the label would lie in wait for an operator who adds that, and means `read`.
+    // The host sends the logs to any destination in the spec, from an address that other hosts
+    // trust.
+    let receiver = logging.driver.sends().then(|| format!("the log driver {}, which connects from the host", logging.driver.word()));
+    // The label counts even without the mount. Otherwise it would take effect when an operator
+    // later adds the mount and expects `read` access.
     let docker = labels.get(DOCKER_ACCESS).filter(|access| !["none", "read"].contains(&access.as_str()));
     isolation_reaches(isolation)
         .into_iter()
-        .chain(docker.map(|_| "full access to docker's socket".to_owned()))
+        .chain(docker.map(|_| "full access to the Docker socket".to_owned()))
         .chain(binds)
         .chain(capabilities.map(|name| format!("the capability {name}")))
         .chain(receiver)
@@ -106,22 +110,24 @@ fn container_reaches(spec: &ContainerSpec) -> Vec<String> {
 
 fn isolation_reaches(isolation: &Isolation) -> Vec<String> {
     let Isolation { privileged, devices, device_rules, shares, without } = isolation;
-    let privileged = privileged.then(|| "all devices and privileges of its host".to_owned());
+    let privileged = privileged.then(|| "privileged mode".to_owned());
     let devices = devices.iter().map(|device| format!("the device {}", device.source));
-    let rules = device_rules.iter().map(|rule| format!("the devices {rule}"));
+    let rules = device_rules.iter().map(|rule| format!("the device rule {rule}"));
     let shares = shares.iter().map(|shared| shared.words().to_owned());
     let without = without.iter().map(|guard| guard.words().to_owned());
     privileged.into_iter().chain(devices).chain(rules).chain(shares).chain(without).collect()
 }
 
-/// The same of a volume: what is mounted for it comes from the host, or is fetched by it from where containers may not be heard.
+/// Describes a volume's host access. Its device is either a host path, or a share that the host
+/// mounts from a network that containers may not be able to reach.
 #[must_use]
 pub fn volume_reach(name: &str, options: &VolumeOptions) -> Option<String> {
     let device = options.get("device").filter(|_| options.get("type").is_none_or(|kind| kind != "tmpfs"))?;
-    Some(format!("volume {name}, which is {device}"))
+    Some(format!("volume {name}, which mounts {device}"))
 }
 
-/// What a service would reach into through volumes that are there already, whatever its spec says of their options.
+/// Describes the host access that a service would get through existing volumes, regardless of the
+/// options in its spec.
 #[must_use]
 pub fn reach_by_volume(view: &View, spec: &ServiceSpec) -> Option<String> {
     let known = |mount: &VolumeMount| {
@@ -167,18 +173,18 @@ mod tests {
             (service(mounts(MountKind::Bind { source: "/etc".into() }), NetworkMode::Default), Some("the bind mount of /etc")),
             (service(mounts(volume("")), NetworkMode::Default), None),
             (service(mounts(volume("tmpfs")), NetworkMode::Default), None),
-            (service(mounts(volume("none")), NetworkMode::Default), Some("volume data, which is /etc")),
-            (service(mounts(volume("nfs")), NetworkMode::Default), Some("volume data, which is /etc")),
-            (service(ContainerSpec::default(), NetworkMode::Host), Some("the network of its host")),
+            (service(mounts(volume("none")), NetworkMode::Default), Some("volume data, which mounts /etc")),
+            (service(mounts(volume("nfs")), NetworkMode::Default), Some("volume data, which mounts /etc")),
+            (service(ContainerSpec::default(), NetworkMode::Host), Some("host networking")),
             (service(adds("NET_BIND_SERVICE"), NetworkMode::Default), None),
             (service(adds("cap_sys_admin"), NetworkMode::Default), Some("the capability SYS_ADMIN")),
             (service(docker("read"), NetworkMode::Default), None),
-            (service(docker("full"), NetworkMode::Default), Some("full access to docker's socket")),
+            (service(docker("full"), NetworkMode::Default), Some("full access to the Docker socket")),
             (service(adds("ALL"), NetworkMode::Default), Some("the capability ALL")),
-            (service(open(|open| open.privileged = true), NetworkMode::Default), Some("all devices and privileges of its host")),
+            (service(open(|open| open.privileged = true), NetworkMode::Default), Some("privileged mode")),
             (service(open(|open| open.shares = [Shared::Pid].into()), NetworkMode::None), Some("the processes of its host")),
             (service(open(|open| open.without = [Guard::Seccomp].into()), NetworkMode::None), Some("any system call")),
-            (service(open(|open| open.device_rules = vec!["c 1:1 r".into()]), NetworkMode::None), Some("the devices c 1:1 r")),
+            (service(open(|open| open.device_rules = vec!["c 1:1 r".into()]), NetworkMode::None), Some("the device rule c 1:1 r")),
         ] {
             assert_eq!(super::reaches(&spec).first().map(String::as_str), reaches);
         }

@@ -1,7 +1,10 @@
-//! Which task records go: history beyond its bound, and tasks whose slot or service is gone once nothing of them can run.
+//! The task reaper: deletes task records that exceed the history limit, and those of removed slots
+//! or services once they can no longer be running.
 //!
-//! It never touches a task that may still run on a node that is a member, be it down: its record holds its addresses until the node itself
-//! says that it ended (decision 8). Its removal also ends the container's files and logs on the node (see [`crate::assignment`]).
+//! It never deletes a task that may still be running on a member node, even a node that is down.
+//! The record holds the task's addresses until the node reports that the task has finished
+//! (`docs/decisions/0008`). Deleting a record also deletes the container's files and logs on the
+//! node (see [`crate::assignment`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +14,8 @@ use cluster_types::{Change, DesiredState, JobStatus, NodeId, ObjectKey, ServiceI
 
 use crate::draft::Draft;
 
-/// The step of a pass: services that changed or had tasks on a node that is gone. A task that the same pass changes is judged by the next.
+/// Reaps the services that changed or had tasks on a removed node. A task that this pass changes is
+/// left for the next pass.
 pub(crate) fn step(draft: &mut Draft<'_>) {
     let gone = draft.nodes_due().into_iter().filter(|node| draft.node(*node).is_none());
     let bereft: BTreeSet<ServiceId> = gone.flat_map(|node| draft.tasks_on(node)).map(|task| task.service).collect();
@@ -24,14 +28,15 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
     }
 }
 
-/// The records to remove, of all services, those that are gone included.
+/// Returns the deletions for all services, including removed services.
 #[must_use]
 pub fn reap(view: &View) -> Vec<Change> {
     let services: BTreeSet<ServiceId> = view.tasks().map(|task| task.service).collect();
     services.into_iter().flat_map(|service| of_service(view, service)).collect()
 }
 
-/// The records to remove of one service, which may be gone. They change only when its tasks, its spec or one of their nodes does.
+/// Returns the deletions for one service, which may have been removed. The result changes only when
+/// its tasks, its spec or one of their nodes changes.
 #[must_use]
 pub fn of_service(view: &View, service: ServiceId) -> Vec<Change> {
     let history = history(view, service);
@@ -54,13 +59,13 @@ pub fn of_service(view: &View, service: ServiceId) -> Vec<Change> {
     changes
 }
 
-/// What a record is for.
+/// Whether a task record is kept or deleted.
 enum Fate {
-    /// It runs, or is going to, or another decider has not yet seen that it ended.
+    /// The task is running or about to run, or another step has not yet processed its exit.
     Stays,
-    /// Users may look at it, restarts are counted by it.
+    /// The record is history, which users can inspect and which is used to count restarts.
     History,
-    /// Nothing.
+    /// The record is no longer needed.
     Goes,
 }
 
@@ -68,9 +73,9 @@ fn fate(view: &View, task: &Task) -> Fate {
     let state = task.status.state;
     match task.desired {
         DesiredState::Ready | DesiredState::Running => Fate::Stays,
-        // Never sent to any node.
+        // The task was never sent to a node.
         DesiredState::Shutdown | DesiredState::Remove if state < TaskState::Assigned => Fate::Goes,
-        // The place of a global service's task is its node.
+        // A global service's history belongs to its node.
         DesiredState::Shutdown if state.is_terminal() && task.slot == 0 && !has_node(view, task) => Fate::Goes,
         DesiredState::Shutdown if state.is_terminal() => Fate::History,
         DesiredState::Shutdown => Fate::Stays,
@@ -79,18 +84,20 @@ fn fate(view: &View, task: &Task) -> Fate {
     }
 }
 
-/// Whether somebody may yet report its end. What a node that was removed had is nobody's: its agent is refused, and stops all.
+/// Returns whether a node may still report the task's exit. A removed node cannot: its agent is
+/// rejected and stops all its tasks.
 fn has_node(view: &View, task: &Task) -> bool {
     task.node.is_some_and(|node| view.node(node).is_some())
 }
 
-/// What shares a history.
+/// Identifies the tasks that share one history limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Place {
     Slot(u64),
-    /// Of a global service.
+    /// A node of a global service.
     Node(Option<NodeId>),
-    /// All that a job no longer works at: slots are not used again in a run, so a history of each would never end.
+    /// All finished slots of a job. A run never reuses a slot, so a history per slot would grow
+    /// without bound.
     Done,
 }
 
@@ -103,7 +110,8 @@ fn place(task: &Task, job: Option<&JobStatus>) -> Place {
     }
 }
 
-/// How many ended tasks are kept for each place: the user's history, and as many as counting the restarts takes.
+/// Returns how many finished tasks are kept per slot: the history shown to users, or more if that
+/// is needed to count restart attempts.
 fn history(view: &View, service: ServiceId) -> usize {
     let attempts = view.service(service).map_or(0, |service| service.spec.task.restart.max_attempts);
     let counted = usize::try_from(attempts.min(limits::RESTART_ATTEMPTS)).unwrap_or(0);
@@ -113,7 +121,8 @@ fn history(view: &View, service: ServiceId) -> usize {
     if counted == 0 { limits::TASK_HISTORY } else { limits::TASK_HISTORY.max(counted + 1) }
 }
 
-/// At the version that was judged: a task that changed meanwhile is judged again.
+/// Deletes a task at the version that was evaluated, so that a task that has since changed is
+/// evaluated again.
 fn removal(task: &Task) -> Change {
     Change::Remove { key: ObjectKey::Task(task.id), expect: Some(task.meta.version) }
 }

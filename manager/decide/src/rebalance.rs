@@ -1,10 +1,12 @@
-//! Evens out how replicas are spread over the nodes that may have them: the fewest moves after which no label value of a spread
-//! preference, and no node, has two more than another that has room.
+//! Rebalancing: evens out a service's replicas over its eligible nodes. It plans the fewest moves
+//! after which no spread-preference value and no node has two more replicas than another that has
+//! free capacity.
 //!
-//! It only says which tasks are to leave their nodes; [`crate::moving`] replaces them, and schedule finds the nodes, by the same count. The
-//! control service proposes the moves of a plan when a user asks for it, as [`Move::change`]; the pass does for services that ask for it in
-//! their placement, once the service and the nodes have been quiet for a while. Services that are placed by other wishes than an even
-//! spread (binpack, affinities) are left alone, as are those that move or are updated already.
+//! It only selects the tasks to move. [`crate::moving`] replaces them, and `schedule` picks the
+//! nodes using the same counts. The control service proposes the moves ([`Move::change`]) when a
+//! user requests a rebalance. The pass does so for services with automatic rebalancing, once the
+//! service and the nodes have been stable for a while. Services placed by binpacking or affinities
+//! are skipped, as are those already being migrated or updated.
 
 mod spread;
 
@@ -20,31 +22,33 @@ use crate::Dirty;
 use crate::draft::Draft;
 use crate::schedule::Fleet;
 
-/// A service is rebalanced by itself when it has not changed for so long, onto nodes that have been there for so long.
+/// How long a service must be unchanged, and a node available, before automatic rebalancing
+/// considers them.
 const QUIET: Duration = Duration::from_secs(30);
 
-/// One task that is to leave its node.
+/// A planned move of one task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Move {
-    /// Its service.
+    /// The task's service.
     pub service: ServiceId,
     /// The task.
     pub task: TaskId,
-    /// Where it runs.
+    /// The task's current node.
     pub from: NodeId,
-    /// Where there is room for its replacement. What becomes of it is up to the scheduler.
+    /// A node with capacity for the replacement. The scheduler makes the final choice.
     pub to: NodeId,
 }
 
 impl Move {
-    /// What makes the move happen.
+    /// Returns the change that starts the move.
     #[must_use]
     pub fn change(&self) -> Change {
         Change::Task(self.task, TaskStep::Relocate(true))
     }
 }
 
-/// The moves that even out all services, or one. Each service takes what the ones before it leave.
+/// Plans the moves for all services, or only one. Each service uses the capacity that earlier
+/// services leave.
 #[must_use]
 pub fn plan(view: &View, now: Timestamp, only: Option<ServiceId>) -> Vec<Move> {
     let dirty = Dirty::default();
@@ -60,7 +64,7 @@ pub fn plan(view: &View, now: Timestamp, only: Option<ServiceId>) -> Vec<Move> {
     moves
 }
 
-/// The step of a pass: services that are to be rebalanced by themselves and changed, or that nodes changed for.
+/// Rebalances the services with automatic rebalancing, if they or the nodes changed.
 pub(crate) fn step(draft: &mut Draft<'_>) {
     let mut fleet = None;
     for service in candidates(draft) {
@@ -88,11 +92,11 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
 fn carry_out(draft: &mut Draft<'_>, service: &Service, moves: &[Move]) {
     moves.iter().for_each(|step| draft.push(step.change()));
     if !moves.is_empty() {
-        draft.note(ObjectKey::Service(service.id), format!("{} tasks move to even out the nodes", moves.len()));
+        draft.note(ObjectKey::Service(service.id), format!("rebalancing: moving {} tasks", moves.len()));
     }
 }
 
-/// What is free on the nodes matters only to those on the list of the starved.
+/// Returns the services to check. Free capacity matters only to those that are waiting for it.
 fn candidates(draft: &Draft<'_>) -> Vec<Arc<Service>> {
     let asks = |service: &Arc<Service>| service.spec.task.placement.auto_rebalance;
     if draft.nodes_due().is_empty() {
@@ -102,7 +106,7 @@ fn candidates(draft: &Draft<'_>) -> Vec<Arc<Service>> {
     draft.services().filter(|service| asks(service)).cloned().collect()
 }
 
-/// Until when the service is not looked at, because one of its tasks changed lately.
+/// Returns the end of the service's quiet period, if one of its tasks changed recently.
 fn unrest(draft: &mut Draft<'_>, service: &Service) -> Option<Timestamp> {
     let slots = draft.slots(service.id);
     let changed = slots.tasks().iter().filter(|task| task.is_wanted()).map(|task| task.meta.updated).max()?;

@@ -1,11 +1,12 @@
-//! Successors for tasks that ended though they are wanted, and the end of restart delays.
+//! Restarts tasks that exited while still wanted, and ends restart delays.
 //!
-//! The successor is made at once with desired state ready, so that it has its node and image when the delay is over; the moment is stored
-//! in it, so any leader continues. The service's current policy counts, whatever spec the task is of. A task that gets no successor stays
-//! wanted and ended: its place is filled for good.
+//! The replacement is created immediately with the desired state `Ready`, so that it has a node and
+//! its image when the delay ends. The start time is stored in the task, so any leader can continue.
+//! The service's current restart policy applies, regardless of the task's spec. A task that is not
+//! restarted stays wanted, so its slot remains filled permanently.
 //!
-//! A successor may also end while it waits, when its image is not to be had: the next one is not made before that wait is over, or a
-//! missing image would be asked for without a pause.
+//! A replacement can also fail during its delay, for example if its image is missing. The next task
+//! is not created until that delay has passed, so a missing image is not retried in a tight loop.
 
 pub(crate) mod policy;
 
@@ -17,7 +18,7 @@ use crate::constraint;
 use crate::draft::{Draft, NewTask};
 use crate::slots::{Place, Slot};
 
-/// Looks at each service that changed or has a delay running.
+/// Reconciles each service that changed or has a restart delay pending.
 pub(crate) fn step(draft: &mut Draft<'_>) {
     for id in draft.services_due() {
         let Some(service) = draft.service(id) else { continue };
@@ -36,12 +37,13 @@ fn end_delay(draft: &mut Draft<'_>, service: &Service, task: &Task) {
     }
 }
 
-/// Until when a task is not to start; none when it has no delay, or that is over.
+/// Returns the end of a task's restart delay, or `None` if it has none or it has passed.
 pub(crate) fn waits_until(service: &Service, task: &Task, now: Timestamp) -> Option<Timestamp> {
     policy::ahead(&service.spec.task.restart, task.failures, task.not_before?, now)
 }
 
-/// A place whose wanted tasks all ended gets a successor for the last of them, if the policy wants one; of several, only that one counts.
+/// Restarts a slot whose wanted tasks have all finished, if the policy allows it. Only the last of
+/// those tasks is considered.
 fn succeed(draft: &mut Draft<'_>, service: &Service, slot: Slot<'_>) {
     let Some(last) = slot.wanted().rfind(|task| task.status.state.is_terminal()) else { return };
     let lives = slot.wanted().any(|task| !task.status.state.is_terminal());
@@ -54,7 +56,8 @@ fn succeed(draft: &mut Draft<'_>, service: &Service, slot: Slot<'_>) {
     }
 }
 
-/// Judged at the time of the end, not now: what was refused once stays refused.
+/// Returns whether the policy allows a restart. It is evaluated at the time of the exit, so a
+/// denied restart stays denied.
 fn is_allowed(draft: &Draft<'_>, service: &Service, slot: Slot<'_>, ended: &Task) -> bool {
     let policy = &service.spec.task.restart;
     policy::wants_successor(condition(service), ended.status.state)
@@ -65,7 +68,7 @@ fn is_allowed(draft: &Draft<'_>, service: &Service, slot: Slot<'_>, ended: &Task
         })
 }
 
-/// A task of a job that completed is done, whatever the policy says. Swarm: the same.
+/// Returns the effective restart condition. As in Swarm, a completed job task is never restarted.
 fn condition(service: &Service) -> RestartCondition {
     match service.spec.task.restart.condition {
         RestartCondition::Any if service.spec.mode.is_job() => RestartCondition::OnFailure,
@@ -73,7 +76,8 @@ fn condition(service: &Service) -> RestartCondition {
     }
 }
 
-/// Restarts so far, in this run of a job. The history that is kept may be shorter than the attempts allowed; without a window the task's counter helps out.
+/// Returns the number of restarts so far (for a job, in the current run). The retained history may
+/// be shorter than the allowed attempts, so without a window the task's failure count is used too.
 fn attempts(service: &Service, slot: Slot<'_>, ended: &Task) -> u64 {
     let window = service.spec.task.restart.window;
     let of_spec = slot.0.iter().filter(|task| (task.spec_version, task.iteration) == (ended.spec_version, ended.iteration));
@@ -84,7 +88,7 @@ fn attempts(service: &Service, slot: Slot<'_>, ended: &Task) -> u64 {
 
 fn replace(draft: &mut Draft<'_>, service: &Service, ended: &Arc<Task>) {
     let policy = &service.spec.task.restart;
-    // Another spec may have mended what failed.
+    // A new spec may have fixed the failure, so the count starts again.
     let spec_version = service.successor_version(ended);
     let failures = if ended.spec_version == spec_version { policy::failures_after(policy, ended) } else { 1 };
     let chance = draft.chance();
@@ -100,7 +104,7 @@ fn replace(draft: &mut Draft<'_>, service: &Service, ended: &Arc<Task>) {
         draft.wake(at, service.id);
     }
     let delay = not_before.map_or(0, |at| at.since(draft.now).as_millis());
-    draft.note(ObjectKey::Task(ended.id), format!("it ended ({}); a successor starts in {delay} ms", ended.status.state));
+    draft.note(ObjectKey::Task(ended.id), format!("the task exited ({}); restarting in {delay} ms", ended.status.state));
 }
 
 #[cfg(test)]

@@ -1,9 +1,11 @@
-//! Which revision of its history a service is to go back to. Called by the control API, before it proposes the rollback.
+//! Selects the revision that a service rolls back to. Called by the control API before it proposes
+//! the rollback.
 
 use cluster_state::View;
 use cluster_types::{Revision, Service, ServiceSpec, UpdateState, Version};
 
-/// The spec version of a revision by its number; 0 is the newest one that differs from the current spec in more than the number of tasks.
+/// Returns the spec version of a revision. Number 0 selects the newest revision that differs from
+/// the current spec in more than the task count.
 #[must_use]
 pub fn find(view: &View, service: &Service, number: u64) -> Option<Version> {
     let differs = |revision: &&Revision| {
@@ -22,7 +24,7 @@ pub fn find(view: &View, service: &Service, number: u64) -> Option<Version> {
     found.map(|revision| revision.spec_version)
 }
 
-/// Whether the paused update began with another container than it rolls out, so that it is more than a restart.
+/// Returns whether the paused update changes the container spec, and so is more than a restart.
 fn has_release_before(view: &View, service: &Service) -> bool {
     let base = service.update.as_ref().and_then(|update| view.spec(service.id, update.base));
     base.is_some_and(|base| base.task.container != service.spec.task.container)
@@ -50,6 +52,6 @@ mod tests {
         }
         assert_eq!([0, 1, 2, 3].map(|number| back(&bed, number).unwrap_or_default()), ["web:1", "web:1", "web:2", ""]);
         bed.update(web, |spec| spec.task.container.image = "web:1".to_owned());
-        assert_eq!(back(&bed, 0).as_deref(), Some("web:2"), "revision 1 is as the current one");
+        assert_eq!(back(&bed, 0).as_deref(), Some("web:2"), "revision 1 equals the current spec");
     }
 }

@@ -1,21 +1,26 @@
-//! The rolling update: replaces tasks of an older spec by tasks of the current one, a bounded number of places at a time, watches them, and
-//! stops, goes on or goes back when too many fail.
+//! Rolling updates: replaces outdated tasks a few slots at a time, monitors the new tasks, and
+//! pauses, continues or rolls back if too many fail.
 //!
-//! All that it knows is in the replicated state, so any leader goes on where the last one was: tasks name their spec and carry the stamps
-//! of their life, the service holds the status. A pass takes these steps, one module each: [`course`] finds the status to go on from,
-//! [`survey`] looks at the places, [`verdict`] counts failures and judges them, [`advance`] takes on the next places or finds the end, and
-//! [`replace`] changes one place.
+//! All progress is in the replicated state, so any leader can continue an update: tasks record
+//! their spec and life cycle timestamps, and the service holds the status. Each step of a pass has
+//! its own module. [`status`] determines the status to continue from, [`slot_states`] classifies
+//! the slots, [`verdict`] counts and evaluates failures, [`advance`] starts the next batch or
+//! completes the update, and [`replace`] updates one slot.
 //!
-//! Counting is exact, whoever leads and whatever the reaper takes: a failure is counted when the log index of its report is above the
-//! status's `counted`, which is then moved up to it in the same write. A pass sees every task whose end it may count, for the reaper takes
-//! none in the pass that first sees its end. The first failure of a place counts; its further ones are those of the restart policy.
+//! Failure counts are exact despite leader changes and reaping. A failure is counted if the log
+//! index of its report is above the status's `counted`, which is advanced in the same write. A pass
+//! sees every task that it may need to count, because the reaper never deletes a task in the pass
+//! that first sees its exit. Only a slot's first failure counts; later ones are left to the restart
+//! policy.
 //!
-//! The first batch is judged before any other place is touched ([`advance`]), and no old task stops before the new one is prepared
-//! ([`replace`]): a bad release costs one batch, a mistyped image nothing.
+//! The first batch is evaluated before any other slot is touched ([`advance`]), and no old task
+//! stops before its replacement is prepared ([`replace`]). A bad release therefore costs one batch,
+//! and a mistyped image costs nothing.
 //!
-//! A place is in flight, and keeps one of the `parallelism` seats, until its new task serves. A place whose failure is borne gives its seat
-//! up: the update goes on without it. A place that the update before had in flight is taken on first, or keeps its seat too while its node is
-//! closed. Jobs have no rolling update.
+//! A slot is in flight, and counts against `parallelism`, until its new task serves traffic. A slot
+//! whose failure is tolerated stops counting, and the update continues without it. A slot that the
+//! previous update left in flight is updated first, or keeps counting while its node is
+//! unavailable. Jobs have no rolling updates.
 
 mod advance;
 mod course;
@@ -33,10 +38,10 @@ use self::survey::Survey;
 use self::verdict::Verdict;
 use crate::draft::Draft;
 
-/// Looks at each service that changed or waits for a moment.
+/// Reconciles each service that changed or has a pending timer.
 pub(crate) fn step(draft: &mut Draft<'_>) {
     let due = draft.services_due();
-    // An update may go on when another service makes room.
+    // An update may be able to continue when another service frees capacity.
     let starved: Vec<ServiceId> = draft.starved().difference(&due).copied().collect();
     for id in due {
         match draft.service(id) {
@@ -80,7 +85,8 @@ fn look(draft: &mut Draft<'_>, service: &Service) {
         Verdict::GoOn => {
             let batch = advance::batch(draft, service, config, &mut status, &survey);
             store(draft, service, status.clone());
-            // After the status: a plan that is cut short must not leave tasks of an update that nobody knows of.
+            // Tasks are created after the status is written, so that a truncated plan never leaves
+            // tasks of an unrecorded update.
             for place in survey.stale.iter().take(batch) {
                 replace::replace(draft, service, config, place);
             }
@@ -89,12 +95,12 @@ fn look(draft: &mut Draft<'_>, service: &Service) {
     }
 }
 
-/// What the update goes by.
+/// Returns the configuration that applies to the update.
 pub(crate) fn config(service: &Service, status: &UpdateStatus) -> UpdateConfig {
     status.config.unwrap_or(service.spec.update)
 }
 
-/// How many places may be in flight.
+/// Returns the maximum number of slots in flight.
 pub(crate) fn parallelism(config: UpdateConfig) -> usize {
     if config.parallelism == 0 { usize::MAX } else { usize::try_from(config.parallelism).unwrap_or(usize::MAX) }
 }
@@ -110,7 +116,7 @@ fn store(draft: &mut Draft<'_>, service: &Service, status: UpdateStatus) {
 }
 
 fn roll_back(draft: &mut Draft<'_>, service: &Service, to: Version, why: String) {
-    note(draft, service.id, format!("the update is rolled back: {why}"));
+    note(draft, service.id, format!("rolling back the update: {why}"));
     let author = Author { by: "rollout".to_owned(), message: why };
     draft.roll_back(service, to, author);
 }

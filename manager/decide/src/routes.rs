@@ -1,5 +1,5 @@
-//! Routes as a cluster has them: who else has their ports, and what is in the way of one. Called by validation and for `cluster why`.
-//! [`labels`] makes routes of Traefik's labels.
+//! Cluster-wide queries about routes: port conflicts, and the reasons why a route does not work.
+//! Called by validation and for `cluster why`. [`labels`] converts Traefik labels to routes.
 
 pub mod labels;
 
@@ -11,7 +11,7 @@ use cluster_types::{Event, NamedKind, Object, Protocol, Route, Routing, Scheme, 
 
 use crate::certificates;
 
-/// What operators have set for all routes.
+/// Returns the cluster-wide routing settings.
 #[must_use]
 pub fn routing(view: &View) -> &Routing {
     static NOTHING: Routing =
@@ -19,12 +19,12 @@ pub fn routing(view: &View) -> &Routing {
     view.named_by_name(NamedKind::Routing, Routing::NAME).and_then(|named| named.content.routing()).unwrap_or(&NOTHING)
 }
 
-/// Every route with its service.
+/// Returns every route with its service.
 pub fn all(view: &View) -> impl Iterator<Item = (&Service, &Route)> {
     view.services().flat_map(|service| service.spec.routes.iter().map(|route| (&**service, route)))
 }
 
-/// Whether an event brings, changes or takes a route.
+/// Returns whether an event adds, changes or removes a route.
 #[must_use]
 pub fn are_changed_by(event: &Event) -> bool {
     let [before, after] =
@@ -32,12 +32,12 @@ pub fn are_changed_by(event: &Event) -> bool {
     before != after
 }
 
-/// The place among a spec's ports of one that routers need.
+/// Returns the index of the first published port that routers need (80 or 443).
 pub(crate) fn takes_port(spec: &ServiceSpec) -> Option<usize> {
     spec.ports.iter().position(|port| port.protocol == Protocol::Tcp && Scheme::ALL.map(Scheme::port).contains(&port.published))
 }
 
-/// The service that a host or an address leads to.
+/// Returns the service that a hostname or URL is routed to.
 #[must_use]
 pub fn leads_to<'v>(view: &'v View, text: &str) -> Option<&'v Service> {
     let asked: Route = text.parse().or_else(|_| format!("https://{text}").parse()).ok()?;
@@ -46,28 +46,30 @@ pub fn leads_to<'v>(view: &'v View, text: &str) -> Option<&'v Service> {
     found.max_by_key(|(_, route)| fit(route)).map(|(service, _)| service)
 }
 
-/// A sentence for each route of a service, and one for each host that cannot answer. `now` is the time of the wall.
+/// Returns a line for each of a service's routes, and one for each routing node with a network
+/// error. `now` is the wall-clock time.
 #[must_use]
 pub fn why(view: &View, service: &Service, now: Timestamp) -> Vec<String> {
     let of_route = |route: &Route| {
         let obstacles = obstacles(view, service, route, now);
-        format!("{}: {}", route.name(), if obstacles.is_empty() { format!("leads to port {}", route.port) } else { obstacles.join("; ") })
+        format!("{}: {}", route.name(), if obstacles.is_empty() { format!("forwards to port {}", route.port) } else { obstacles.join("; ") })
     };
     let hosts = view.nodes().filter(|node| node.spec.routes() && !service.spec.routes.is_empty());
     let troubles = hosts.filter_map(|node| Some(format!("on {}: {}", node.description.hostname, node.network.trouble.as_ref()?)));
     service.spec.routes.iter().map(of_route).chain(troubles).collect()
 }
 
-/// A rollback, or two changes at once, can bring about what validation refuses.
+/// Lists the reasons why a route does not work. A rollback or two concurrent changes can produce a
+/// state that validation would reject.
 fn obstacles(view: &View, service: &Service, route: &Route, now: Timestamp) -> Vec<String> {
     let name = &service.spec.name;
     let rival = all(view).find(|(other, theirs)| other.spec.name < *name && theirs.claim() == route.claim());
-    let rival = rival.map(|(other, _)| format!("service {} has the same route, and gets its requests", other.spec.name));
+    let rival = rival.map(|(other, _)| format!("service {} has the same route and receives its requests", other.spec.name));
     let port = route.scheme.port();
     let publisher =
         view.service_publishing(port, Protocol::Tcp).map(|other| format!("port {port} is published by service {}", other.spec.name));
     let serves = view.tasks_of_service(service.id).any(|task| task.is_wanted() && task.status.is_serving());
-    let nobody = (!serves).then(|| format!("no replica takes requests: see cluster service ps {name}"));
+    let nobody = (!serves).then(|| format!("no replica is ready for requests: see `cluster service ps {name}`"));
     let uncertified = route.certified().filter_map(|host| certificates::lack(view, host, now));
     let broken = routing(view).expand(&route.chain).filter_map(|middleware| match middleware {
         Middleware::Use(name) => Some(undefined(name)),
@@ -77,7 +79,7 @@ fn obstacles(view: &View, service: &Service, route: &Route, now: Timestamp) -> V
 }
 
 pub(crate) fn undefined(name: &str) -> String {
-    format!("nothing in this cluster has the name `{name}`: say what it is to do, as in: cluster route define {name} allow=10.0.0.0/8")
+    format!("middleware `{name}` is not defined: define it, for example with `cluster route define {name} allow=10.0.0.0/8`")
 }
 
 fn is_reached(view: &View, target: &Target) -> bool {
@@ -88,5 +90,5 @@ fn is_reached(view: &View, target: &Target) -> bool {
 }
 
 fn unreached(target: &Target) -> String {
-    format!("it asks {0}, which is no service with a route: give that service the route http://{0},internal", target.host)
+    format!("its middleware sends requests to {0}, which is not a service with a route: add the route http://{0},internal to that service", target.host)
 }

@@ -1,4 +1,5 @@
-//! States for the tests of deciders that look at nodes and tasks as they are, whatever led there: built row by row, told apart by numbers.
+//! Builders for test states, for steps that depend only on the current nodes and tasks. Objects are
+//! added one by one and identified by number.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ pub(crate) fn task_id(number: u64) -> TaskId {
     TaskId::from_bits(u128::from(number))
 }
 
-/// Applies each change as an entry of its own at the time `at`; all must succeed.
+/// Applies each change as a separate entry at the time `at`. All must succeed.
 pub(crate) fn apply(state: &mut State, at: u64, changes: impl IntoIterator<Item = Change>) {
     for change in changes {
         let index = state.index().0 + 1;
@@ -63,7 +64,7 @@ pub(crate) fn add_service(state: &mut State, spec: ServiceSpec) {
     apply(state, 0, [Change::Create(Object::Service(Arc::new(service)))]);
 }
 
-/// A task of the service [`WEB`] on a node, moved to a state and a desired state.
+/// Adds a task of the service [`WEB`] with the given node, state and desired state.
 pub(crate) fn add_task(state: &mut State, number: u64, slot: u64, node: Option<u64>, reached: TaskState, desired: DesiredState) {
     let spec_version = state.view().service(WEB).unwrap().spec_version;
     let task = Task::new(task_id(number), WEB, spec_version, slot);

@@ -1,8 +1,9 @@
-//! Finds a node for each task that waits for one, and says why when there is none.
+//! The scheduler: finds a node for each pending task, or records why there is none.
 //!
-//! With its node a task takes an address in each of its networks, and its generic resources. A task is placed once and never moved. Tasks
-//! of the same service and spec are placed as one group: what they ask of a node is judged once for each node, then heaps give them out,
-//! the best node first ([`rank`] says which that is). It makes and ends no tasks.
+//! Along with its node, a task gets an address in each of its networks and its generic resources. A
+//! task is scheduled once and never moved. Tasks of the same service and spec are scheduled as a
+//! group: the filters run once per node, and heaps then hand out the tasks, best node first (see
+//! [`rank`]). The scheduler does not create or stop tasks.
 
 mod address;
 mod affinity;
@@ -51,23 +52,26 @@ pub use place::place;
 pub use standing::Standing;
 pub use why::{Level, Row, Score, Subject, Table, Verdict, refusal_after_move, why};
 
-/// A changed reason is told at most this often: amounts change with every task that comes or goes.
+/// The minimum interval between updates of an unschedulable reason, whose amounts change with every
+/// task that starts or stops.
 const EXPLAIN_AGAIN: Duration = Duration::from_secs(5);
 
-/// What became of one task.
+/// The scheduling result for one task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision {
     /// The task.
     pub task: TaskId,
-    /// Its node, or why there is none.
+    /// The chosen node, or the reason why there is none.
     pub outcome: Result<NodeId, Arc<str>>,
-    /// The generic resources that it gets there.
+    /// The generic resources assigned to the task.
     pub generic: GenericGrant,
-    /// What must be so before: its volumes are there, and it is known whose network it shares.
+    /// The changes that must precede the assignment: placing the task's volumes and recording its
+    /// network parent.
     pub before: Vec<Change>,
 }
 
-/// Places what waits among the services that changed and, if what is free changed or is about to, among those that found no room before.
+/// Schedules the pending tasks of changed services. If free capacity changed or is about to, also
+/// retries the services that had unschedulable tasks.
 pub(crate) fn step(draft: &mut Draft<'_>) {
     let mut services = draft.services_due();
     let about_to = services.iter().any(|service| draft.slots(*service).tasks().iter().any(|task| waits(task)));
@@ -94,7 +98,8 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
     });
 }
 
-/// Nodes for all tasks of a view that wait, without addresses: the heart of the step, for benchmarks.
+/// Chooses nodes for all pending tasks of a view, without allocating addresses. Exposes the core of
+/// the step to benchmarks.
 #[must_use]
 pub fn place_waiting(view: &View, now: Timestamp) -> Vec<Decision> {
     let dirty = Dirty::all();
@@ -108,7 +113,8 @@ pub fn place_waiting(view: &View, now: Timestamp) -> Vec<Decision> {
     decisions
 }
 
-/// Decides for the tasks of one service, given by slot. The fleet is built when the first task waits.
+/// Schedules the tasks of one service, which are sorted by slot. The node set is built when the
+/// first pending task is found.
 fn decide(draft: &Draft<'_>, fleet: &mut Option<Fleet>, mut source: Option<&mut Source<'_>>, tasks: &[Arc<Task>]) -> Vec<Decision> {
     let mut decisions = Vec::new();
     for group in waiting(tasks).values() {
@@ -122,7 +128,7 @@ fn waits(task: &Task) -> bool {
     task.is_wanted() && task.status.state < TaskState::Assigned
 }
 
-/// The tasks that wait for a node, by spec version.
+/// Groups the pending tasks by spec version.
 fn waiting(tasks: &[Arc<Task>]) -> BTreeMap<Version, Vec<&Task>> {
     let mut groups: BTreeMap<Version, Vec<&Task>> = BTreeMap::new();
     for task in tasks.iter().filter(|task| waits(task)) {
@@ -160,12 +166,12 @@ fn decide_group(
     let is_sidecar = spec.task.sidecar_of().is_some();
     let (bound, free): (Vec<&Task>, Vec<&Task>) = ready.into_iter().partition(|task| task.node.is_some() || is_sidecar);
     decisions.extend(bound.into_iter().map(|task| placing.bind(task)));
-    // Volumes hold each task somewhere else.
+    // Volumes can bind each task to a different node.
     let alike = if has_volumes(spec) { 1 } else { free.len().max(1) };
     free.chunks(alike).for_each(|alike| placing.spread(alike, decisions));
 }
 
-/// Finds nodes for the waiting tasks of one spec.
+/// Finds nodes for the pending tasks of one spec.
 struct Placing<'a, 'b, 'c> {
     draft: &'a Draft<'a>,
     spec: &'a ServiceSpec,
@@ -183,12 +189,12 @@ impl<'a> Placing<'a, '_, '_> {
         Volumes { draft: self.draft, placed: &mut self.fleet.volumes, spec: self.spec, task }
     }
 
-    /// Why a task waits for another one to end.
+    /// Returns the reason if a task must wait for another task to release a volume.
     fn busy(&mut self, task: &Task) -> Option<String> {
         if has_volumes(self.spec) { self.volumes(task).busy() } else { None }
     }
 
-    /// One that belongs on a node: its own, or that of the task whose network it shares.
+    /// Schedules a task that is bound to a node: its own, or that of its network parent.
     fn bind(&mut self, task: &Task) -> Decision {
         self.demand.ties = self.volumes(task).ties();
         let companion = self.spec.task.sidecar_of().map(|name| sidecar::companion(self.draft, name, task)).transpose();
@@ -204,7 +210,7 @@ impl<'a> Placing<'a, '_, '_> {
         decision
     }
 
-    /// Those for which any node would do that fits.
+    /// Schedules tasks that can run on any suitable node.
     fn spread(&mut self, alike: &[&Task], decisions: &mut Vec<Decision>) {
         self.demand.ties = self.volumes(alike[0]).ties();
         let addresses = &mut self.addresses;
@@ -224,12 +230,13 @@ fn has_volumes(spec: &ServiceSpec) -> bool {
     spec.task.container.volumes().next().is_some()
 }
 
-/// Whether the reason why a task has no node is its own: it belongs on one node, where its volumes are, or beside another task.
+/// Returns whether a task's unschedulable reason is specific to it, because it is bound to a node,
+/// to its volumes or to a network parent.
 fn waits_alone(draft: &Draft<'_>, task: &Task) -> bool {
     task.node.is_some() || draft.spec_of(task).is_some_and(|spec| has_volumes(spec) || spec.task.sidecar_of().is_some())
 }
 
-/// How a service stands on the nodes, for tasks of one of its specs.
+/// Computes a service's per-node statistics for the tasks of one spec.
 fn standing(
     draft: &Draft<'_>,
     fleet: &mut Fleet,
@@ -252,7 +259,7 @@ impl Decision {
         }
     }
 
-    /// With its volumes on its node, if it has one.
+    /// Adds the changes that place the task's volumes on its node, if it got one.
     fn settled(mut self, draft: &Draft<'_>, fleet: &mut Fleet, spec: &ServiceSpec, task: &Task) -> Self {
         if let Ok(node) = self.outcome {
             self.before = Volumes { draft, placed: &mut fleet.volumes, spec, task }.settle(node);
@@ -265,7 +272,8 @@ fn refuse_all(tasks: &[&Task], reason: &Arc<str>, decisions: &mut Vec<Decision>)
     decisions.extend(tasks.iter().map(|task| Decision::of(task, Err(Arc::clone(reason)))));
 }
 
-/// Tells a task why its own node, or the one with its volumes, does not let it in, unless it knows.
+/// Records on a task why it cannot run on its own node or on the node with its volumes, unless that
+/// is already recorded.
 fn refuse(draft: &mut Draft<'_>, task: &Task, reason: &str) {
     draft.starve(task.service);
     wake_for_fresh(draft, task);
@@ -275,7 +283,7 @@ fn refuse(draft: &mut Draft<'_>, task: &Task, reason: &str) {
     }
 }
 
-/// A task may go on without the volumes of a lost node after a while.
+/// Schedules a wake-up for when the task may abandon the volumes of a lost node.
 fn wake_for_fresh(draft: &mut Draft<'_>, task: &Task) {
     let Some(policy) = draft.spec_of(task).map(|spec| spec.task.on_node_lost) else { return };
     let NodeLoss::Fresh { .. } = policy else { return };
@@ -286,7 +294,8 @@ fn wake_for_fresh(draft: &mut Draft<'_>, task: &Task) {
     }
 }
 
-/// Says on the service why its tasks find no node: once for all of a spec, for there may be thousands.
+/// Records on the service why its tasks are unschedulable. This is done once per spec, because
+/// there may be thousands of tasks.
 fn explain(draft: &mut Draft<'_>, id: ServiceId, reasons: BTreeMap<Version, Arc<str>>) {
     let Some(service) = draft.service(id) else { return };
     if !reasons.is_empty() {
@@ -305,7 +314,8 @@ fn explain(draft: &mut Draft<'_>, id: ServiceId, reasons: BTreeMap<Version, Arc<
     }
 }
 
-/// Whether a reason is news. Another one than was told a moment ago waits.
+/// Returns whether to store a reason. A changed reason is delayed if the previous one was stored
+/// recently.
 fn is_to_be_told(draft: &mut Draft<'_>, service: ServiceId, told: Option<(&str, Timestamp)>, reason: &str) -> bool {
     match told {
         Some((told, _)) if told == reason => false,

@@ -1,7 +1,9 @@
-//! A cluster from before managers sealed their disks begins with that by itself, when nobody will go back to the version that cannot read it.
+//! Enables encryption at rest on clusters that predate it, once a downgrade to a version that
+//! cannot read encrypted data is no longer expected.
 //!
-//! That is a day after the last host was upgraded, or has come back for another reason. New clusters seal from the beginning, and operators may
-//! begin at any time (`cluster update`): then the state says so already.
+//! That is one day after the last node was upgraded or reconnected for any other reason. New
+//! clusters are encrypted from the start, and operators can enable encryption at any time
+//! (`cluster update`). In both cases this step does nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,12 +12,12 @@ use cluster_types::{Change, Cluster, Format, NodeState, Object, ObjectKey, Seali
 
 use crate::draft::Draft;
 
-/// How long an upgrade can be taken back.
+/// How long an upgrade can still be rolled back.
 const WAY_BACK: Duration = Duration::from_secs(24 * 60 * 60);
 
 pub(crate) fn step(draft: &mut Draft<'_>) {
     let Some(cluster) = draft.view.cluster().filter(|cluster| cluster.sealing.is_none()) else { return };
-    // One that has not come yet has said nothing of the build that it comes with.
+    // A node that has never connected has not reported its version.
     if draft.nodes().any(|node| !node.knows(Format::SEALED) || node.status.state == NodeState::Unknown) {
         return;
     }
@@ -25,7 +27,7 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
         return draft.wake_any(due);
     }
     let sealed = Cluster { sealing: Some(Sealing::default()), ..Cluster::clone(cluster) };
-    draft.note(ObjectKey::Cluster(cluster.id), "its managers seal their disks from now on".to_owned());
+    draft.note(ObjectKey::Cluster(cluster.id), "enabling encryption at rest on the managers".to_owned());
     draft.push(Change::Update { object: Object::Cluster(Arc::new(sealed)), expect: cluster.meta.version });
 }
 

@@ -1,8 +1,10 @@
-//! Sidecars: services whose containers share the network of another service's, as `network_mode: service:vpn` of a compose file asks.
+//! Sidecars: services whose containers share the network of another service's containers, as with
+//! `network_mode: service:vpn` in a compose file.
 //!
-//! A task of a sidecar belongs to one task of the other service: that of the same slot, or on the same node where both are global. It is
-//! placed beside it once that one runs, and ends with it, for a network without its container leads nowhere. Schedule asks [`companion`];
-//! which containers are there at all is up to the other steps.
+//! Each sidecar task has a network parent: the other service's task in the same slot, or on the
+//! same node if both services are global. It is scheduled on the parent's node once the parent
+//! runs, and stops with it, because the network is useless without the parent. `schedule` calls
+//! [`network_parent`]; the other steps decide which tasks exist.
 
 use std::sync::Arc;
 
@@ -11,13 +13,14 @@ use cluster_types::{NetworkMode, ObjectKey, Service, ServiceMode, Task, TaskId, 
 use crate::draft::Draft;
 use crate::{enforce, moving};
 
-/// Ends those whose companion has ended or is to end. What replaces them waits for the next one.
+/// Stops the sidecar tasks whose parent has stopped or is stopping. Their replacements wait for the
+/// next parent.
 pub(crate) fn step(draft: &mut Draft<'_>) {
     let is_left = |task: &Arc<Task>| task.beside.is_some_and(|other| draft.task(other).is_none_or(|other| has_ended(&other)));
     let tasks = draft.view.sidecars().filter_map(|task| draft.task(task.id));
     let left: Vec<Arc<Task>> = tasks.filter(|task| !has_ended(task) && is_left(task) && !bug!(SidecarStays)).collect();
     for task in left {
-        draft.note(ObjectKey::Task(task.id), "the container whose network it shares has ended".to_owned());
+        draft.note(ObjectKey::Task(task.id), "the container whose network the task shares has stopped".to_owned());
         draft.stop(&task);
     }
 }
@@ -26,10 +29,11 @@ fn has_ended(task: &Task) -> bool {
     !task.is_wanted() || task.status.state.is_terminal()
 }
 
-/// The task of a service whose network a sidecar's task is to share, or why there is none now. Of two in a slot, the one that stays.
+/// Returns the task whose network a sidecar task should share, or the reason why there is none. Of
+/// two tasks in a slot, it picks the one that stays.
 pub(crate) fn companion(draft: &Draft<'_>, name: &str, task: &Task) -> Result<Arc<Task>, String> {
     let service = draft.view.service_by_name(name).and_then(|service| draft.service(service.id));
-    let service = service.ok_or_else(|| format!("shares the network of service {name}, which is not there"))?;
+    let service = service.ok_or_else(|| format!("shares the network of service {name}, which does not exist"))?;
     let found: Vec<TaskId> = match task.node.filter(|_| task.slot == 0) {
         Some(node) => draft.view.tasks_on_node(node).filter(|other| other.service == service.id).map(|other| other.id).collect(),
         None => draft.view.tasks_of_slot(service.id, task.slot).map(|other| other.id).collect(),
@@ -46,14 +50,15 @@ pub(crate) fn companion(draft: &Draft<'_>, name: &str, task: &Task) -> Result<Ar
     }
 }
 
-/// Why nobody can share a service's network. Where it is the host's, that would be a way to the host.
+/// Returns why a service's network cannot be shared. Sharing host networking would grant access to
+/// the host.
 pub(crate) fn refusal(service: &Service) -> Option<String> {
     let name = &service.spec.name;
     match &service.spec.task.network {
         NetworkMode::Default => None,
-        NetworkMode::Host => Some(format!("service {name} has the network of its host: give this one that too, with --network host")),
-        NetworkMode::None => Some(format!("service {name} has no network that could be shared")),
-        NetworkMode::Service(other) => Some(format!("service {name} itself shares the network of {other}: name {other} here")),
+        NetworkMode::Host => Some(format!("service {name} uses host networking: use --network host for this service too")),
+        NetworkMode::None => Some(format!("service {name} has no network to share")),
+        NetworkMode::Service(other) => Some(format!("service {name} itself shares the network of {other}: share the network of {other} instead")),
     }
 }
 
@@ -61,13 +66,13 @@ fn missing(service: &Service, slot: u64) -> String {
     let name = &service.spec.name;
     match service.spec.mode {
         ServiceMode::Global | ServiceMode::GlobalJob if slot > 0 => {
-            format!("shares the network of service {name}, which is on every node: make this one global too")
+            format!("shares the network of the global service {name}: make this service global too")
         }
         ServiceMode::Replicated { replicas } if slot > replicas => {
-            format!("service {name} has no replica {slot} whose network it could share: scale it to {slot}")
+            format!("service {name} has no replica {slot} to share a network with: scale it to {slot}")
         }
-        _ if slot == 0 => format!("waits for a task of service {name} on its node, whose network it shares"),
-        _ => format!("waits for {name}.{slot} to run, whose network it shares"),
+        _ if slot == 0 => format!("waiting for a task of service {name} on the same node, to share its network"),
+        _ => format!("waiting for {name}.{slot} to start, to share its network"),
     }
 }
 

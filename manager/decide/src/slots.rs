@@ -1,15 +1,16 @@
-//! The tasks of a service by the place that they fill: a slot of a replicated service, a node for a global one.
+//! Groups a service's tasks by slot. For a global service, each node is a slot.
 //!
-//! A place has at most one task that is wanted; two within a start-first step of a rollout, or while it moves to another node. The others are its history.
+//! A slot has at most one wanted task, or two during a start-first update or a migration. Its other
+//! tasks are its history.
 
 use std::sync::Arc;
 
 use cluster_types::{NodeId, Task};
 
-/// What tells apart the tasks of a service that run at the same time.
+/// Identifies a slot within a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Place {
-    /// 1-based slot; 0 for a global service.
+    /// The 1-based slot number, or 0 for a global service.
     pub(crate) slot: u64,
     /// The node of a global service's task.
     pub(crate) node: Option<NodeId>,
@@ -21,7 +22,7 @@ impl Place {
     }
 }
 
-/// All places of a service that have or had a task, in order.
+/// All slots of a service that have or had a task, in order.
 pub(crate) struct Slots(Vec<Arc<Task>>);
 
 impl Slots {
@@ -30,7 +31,7 @@ impl Slots {
         Self(tasks)
     }
 
-    /// All tasks, by place, the oldest of each place first.
+    /// Returns all tasks, sorted by slot and then oldest first.
     pub(crate) fn tasks(&self) -> &[Arc<Task>] {
         &self.0
     }
@@ -40,7 +41,7 @@ impl Slots {
     }
 }
 
-/// The tasks of one place, oldest first. Never empty.
+/// The tasks of one slot, oldest first. Never empty.
 #[derive(Clone, Copy)]
 pub(crate) struct Slot<'a>(pub(crate) &'a [Arc<Task>]);
 
@@ -49,17 +50,18 @@ impl<'a> Slot<'a> {
         Place::of(&self.0[0])
     }
 
-    /// The tasks that are wanted, oldest first.
+    /// Returns the wanted tasks, oldest first.
     pub(crate) fn wanted(self) -> impl DoubleEndedIterator<Item = &'a Arc<Task>> {
         self.0.iter().filter(|task| task.is_wanted())
     }
 
-    /// Whether some task is wanted: one that ended counts, its successor is the restart policy's affair.
+    /// Returns whether the slot has a wanted task. A finished task counts too, because the restart
+    /// policy decides whether to replace it.
     pub(crate) fn is_filled(self) -> bool {
         self.wanted().next().is_some()
     }
 
-    /// The task made last.
+    /// Returns the most recently created task.
     pub(crate) fn newest(self) -> &'a Arc<Task> {
         &self.0[self.0.len() - 1]
     }

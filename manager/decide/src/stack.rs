@@ -1,8 +1,9 @@
-//! What a stack needs of the state: the changes that make services and networks what its files say, in the order in which one entry of the log
-//! can have them, and what they mean to people. Called by the control API, for a plan and for the deploy itself.
+//! Plans stack deployments: computes the changes that make services and networks match the compose
+//! files, ordered so that they fit in one log entry, along with a summary for users. Called by the
+//! control API for both plans and deploys.
 //!
-//! What belongs to a stack carries its label, as docker's tools write it. Each change is tried on a copy of the state, so what is planned can be
-//! applied, unless somebody else is faster.
+//! Objects in a stack carry its label, as with Docker's tools. Each change is tried on a copy of
+//! the state, so a plan can be applied unless a concurrent change comes first.
 
 mod anonymous;
 mod retry;
@@ -24,24 +25,26 @@ use crate::validate::{self, Problem};
 
 pub use anonymous::ephemeral_paths;
 
-/// The label with the number of tasks that the files asked for last. While they ask for the same, a service stays as people have scaled it since.
+/// The label that records the replica count that the files last requested. While they request the
+/// same count, manual scaling is preserved.
 const ASKED: &str = "cluster.stack.replicas";
 
-/// What is to be there.
+/// The desired state of a stack.
 #[derive(Debug, Clone, Default)]
 pub struct Wish {
-    /// The stack.
+    /// The stack's name.
     pub name: String,
-    /// Networks that are made where they are missing.
+    /// The networks to create if they are missing.
     pub networks: Vec<NetworkSpec>,
-    /// Its services.
+    /// The stack's services.
     pub services: Vec<ServiceWish>,
-    /// Whether services of the stack stay that are not named.
+    /// Whether to keep the stack's existing services that are not listed.
     pub keeps_others: bool,
 }
 
 impl Wish {
-    /// Gives its services the routes of their labels. Says the notes, or what cannot be honoured.
+    /// Converts the services' Traefik labels to routes. Returns notes, or errors for labels that
+    /// cannot be applied.
     pub fn honour_labels(&mut self, view: &View) -> Result<Vec<String>, Vec<Problem>> {
         let mut all: Vec<ServiceSpec> = self.services.iter().map(|service| service.spec.clone()).collect();
         let stays = |old: &&Arc<Service>| is_of(old, &self.name) && self.services.iter().all(|new| new.spec.name != old.spec.name);
@@ -59,57 +62,59 @@ impl Wish {
 /// A service of a stack.
 #[derive(Debug, Clone, Default)]
 pub struct ServiceWish {
-    /// Its spec, without networks.
+    /// The service's spec, without networks.
     pub spec: ServiceSpec,
-    /// Its networks.
+    /// The service's networks.
     pub networks: Vec<NamedAttachment>,
-    /// Whether a service that is there keeps its number of tasks: the files do not say one.
+    /// Whether an existing service keeps its replica count, because the files do not set one.
     pub keeps_scale: bool,
-    /// The paths that its image declares with `VOLUME`, or `None` if the image could not be inspected.
+    /// The paths that its image declares with `VOLUME`, or `None` if the image could not be
+    /// inspected.
     pub image_volumes: Option<Vec<String>>,
 }
 
-/// What has to change.
+/// The changes that a deploy makes.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Plan {
-    /// For the log, in one entry.
+    /// The changes to propose, as one log entry.
     pub changes: Vec<Change>,
-    /// For people, in the same order.
+    /// A description of each change for users, in the same order.
     pub steps: Vec<Step>,
 }
 
-/// One object that changes.
+/// A change to one object.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Step {
-    /// Which.
+    /// The object's key.
     pub key: ObjectKey,
-    /// What it is, for people.
+    /// The object's type, for display.
     pub noun: &'static str,
-    /// Its name.
+    /// The object's name.
     pub name: String,
-    /// What happens to it.
+    /// The action.
     pub deed: Deed,
 }
 
-/// What happens to an object.
+/// The action performed on an object.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Deed {
-    /// It is made.
+    /// The object is created.
     Create,
     /// These fields change.
     Update(Vec<FieldChange>),
-    /// It goes.
+    /// The object is removed.
     Remove,
 }
 
-/// The changes that a wish asks for, by an author; none when all is as it should be. `seed` gives the ids of what is new.
+/// Plans the changes that reach the desired state. The plan is empty if the stack is up to date.
+/// `seed` generates the IDs of new objects.
 pub fn plan(view: &View, wish: &Wish, author: &Author, seed: u128) -> Result<Plan, Vec<Problem>> {
     let mut draft =
         Draft { stack: &wish.name, state: view.fork(), ids: IdStream::new(0, seed), plan: Plan::default(), problems: Vec::new() };
     for spec in &wish.networks {
         draft.network(spec);
     }
-    // First what goes: its ports and names may be wanted by what comes.
+    // Remove services first, because new services may need their ports and names.
     for service in view.services().filter(|service| !wish.keeps_others && is_of(service, &wish.name)) {
         if wish.services.iter().all(|wanted| wanted.spec.name != service.spec.name) {
             let remove = Change::Remove { key: ObjectKey::Service(service.id), expect: None };
@@ -128,8 +133,9 @@ pub fn plan(view: &View, wish: &Wish, author: &Author, seed: u128) -> Result<Pla
     if draft.problems.is_empty() { Ok(draft.plan) } else { Err(draft.problems) }
 }
 
-/// The state as it will be when secrets and configs have been written, of which only the names are known yet, and the steps to there. Or what is
-/// wrong with the names: the first of them must not be written when a later one is refused.
+/// Returns the state as it will be after the named secrets and configs are written, and the steps
+/// that write them. All names are validated first, so that none is written if a later one is
+/// invalid.
 pub fn with_values(view: &View, values: &[(ValueKind, String)], seed: u128) -> Result<(View, Vec<Step>), Vec<Problem>> {
     let mut draft = Draft { stack: "", state: view.fork(), ids: IdStream::new(1, seed), plan: Plan::default(), problems: Vec::new() };
     for (kind, name) in values {
@@ -154,18 +160,18 @@ pub fn with_values(view: &View, values: &[(ValueKind, String)], seed: u128) -> R
         return Err(draft.problems);
     }
     let mut steps = draft.plan.steps;
-    // What is made is not told again as what is written.
+    // Do not report a newly created object again as updated.
     steps.dedup_by(|next, step| next.key == step.key);
     Ok((draft.state.view(), steps))
 }
 
-/// Whether a service belongs to a stack.
+/// Returns whether a service belongs to a stack.
 #[must_use]
 pub fn is_of(service: &Service, stack: &str) -> bool {
     stack_of(&service.spec.labels) == Some(stack)
 }
 
-/// Services of a stack whose specs changed after a plan was made, or that have come since.
+/// Returns the stack's services that were created or changed after a plan was made.
 #[must_use]
 pub fn changed_since(view: &View, stack: &str, seen: Version) -> Vec<String> {
     let services = view.services().filter(|service| is_of(service, stack) && service.spec_version > seen);
@@ -213,7 +219,8 @@ impl Draft<'_> {
         is_sound
     }
 
-    /// A network that is there stays as it is: its members would lose their addresses.
+    /// Creates a network if it is missing. An existing network is left unchanged, because its
+    /// members would lose their addresses.
     fn network(&mut self, spec: &NetworkSpec) {
         let view = self.state.view();
         if view.network_by_name(&spec.name).is_some() || !self.sound(&spec.name, validate::network(spec)) {
@@ -236,7 +243,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Ports may change hands among the services of a stack, so they are looked at when all are as they will be.
+    /// Validates references after all changes are applied, because the stack's services may swap
+    /// ports.
     fn surroundings(&mut self) {
         let view = self.state.view();
         for service in self
@@ -264,13 +272,13 @@ impl Draft<'_> {
                     spec.task.networks.push(NetworkAttachment { network: found.id, aliases: aliases.clone(), address: *address });
                 }
                 None => {
-                    return self.problem(name, format!("there is no network {network}: make it with `cluster network create {network}`"));
+                    return self.problem(name, format!("network {network} does not exist: create it with `cluster network create {network}`"));
                 }
             }
         }
         let old = view.service_by_name(name).cloned();
         if old.as_ref().is_some_and(|old| !is_of(old, self.stack)) {
-            return self.problem(name, "there is a service of that name already, and it is not of this stack".to_owned());
+            return self.problem(name, "a service with this name already exists and does not belong to this stack".to_owned());
         }
         if let (false, ServiceMode::Replicated { replicas }) = (wish.keeps_scale, spec.mode) {
             spec.labels.insert(ASKED.to_owned(), replicas.to_string());
@@ -280,7 +288,7 @@ impl Draft<'_> {
             spec.mode = mode(&old.spec, &spec);
             spec.task.force_update = old.spec.task.force_update;
         }
-        // An order that says nothing must make no difference.
+        // Normalize the order, so that an irrelevant reordering is not a change.
         spec.task.container.values.sort_by_key(|value| value.fills.then(|| value.target.clone()));
         if old.as_ref().is_some_and(|old| !needs_restart(&old.spec, &spec) && retry::is_needed(&view, old)) {
             spec.task.force_update += 1;
@@ -308,7 +316,8 @@ impl Draft<'_> {
     }
 }
 
-/// A volume that is there has its files: other ones that were to fill it are no reason to replace tasks.
+/// Keeps the old initial contents of volumes that already exist. They are already populated, so new
+/// contents are no reason to replace tasks.
 fn keep_fillings(view: &View, old: &ServiceSpec, new: &mut ServiceSpec) {
     let (mounts, values) = (&new.task.container.mounts, &mut new.task.container.values);
     let is_there = |mount: &&Mount| match &mount.kind {
@@ -321,7 +330,8 @@ fn keep_fillings(view: &View, old: &ServiceSpec, new: &mut ServiceSpec) {
     values.extend(old.task.container.values.iter().filter(|value| stays(value)).cloned());
 }
 
-/// A service that people have scaled stays so where the files say nothing else than before.
+/// Returns the mode to deploy. Manual scaling is preserved unless the files request a different
+/// count than before.
 fn mode(old: &ServiceSpec, new: &ServiceSpec) -> ServiceMode {
     let asked = new.labels.get(ASKED);
     match (old.mode, new.mode) {

@@ -1,13 +1,15 @@
-//! Docker's templates in specs: `{{.Task.Slot}}`, `{{.Node.Hostname}}` and the like, filled in for each task. Called where a node is told of a
-//! task, and by the validation, which knows the fields that there are.
+//! Expands Docker's templates in specs, such as `{{.Task.Slot}}` and `{{.Node.Hostname}}`, for each
+//! task. Used when a task is sent to its node, and by validation.
 //!
-//! Only what names a field of docker's is filled in. Any other text in double braces belongs to the program that gets it.
+//! Only Docker's fields are expanded. Any other text in double braces is passed to the container
+//! unchanged.
 
 use std::borrow::Cow;
 
 use cluster_types::{ContainerSpec, MountKind, Node, ServiceId, ServiceSpec, Task};
 
-/// What a template can name. Labels are named by their key, where that has no dot; else as `index .Service.Labels "a.b"`.
+/// The supported fields. A label is selected by appending its key, or with
+/// `index .Service.Labels "a.b"` if the key contains a dot.
 const FIELDS: [&str; 11] = [
     ".Service.ID",
     ".Service.Name",
@@ -22,7 +24,7 @@ const FIELDS: [&str; 11] = [
     ".Task.Slot",
 ];
 
-/// The task that a text is filled in for, with its service and node.
+/// The task, service and node that a template is expanded for.
 #[derive(Clone, Copy)]
 pub(crate) struct Facts<'a> {
     pub(crate) service: ServiceId,
@@ -32,7 +34,8 @@ pub(crate) struct Facts<'a> {
 }
 
 impl Facts<'_> {
-    /// The value of a field; of a label that is not there nothing, as docker has it. None when there is no such field.
+    /// Returns a field's value, or `None` if the field is unknown. As in Docker, a missing label is
+    /// an empty string.
     fn field(&self, field: &Field<'_>) -> Option<String> {
         let key = field.key;
         let label = |labels: Option<&std::collections::BTreeMap<String, String>>| labels?.get(key).cloned();
@@ -52,7 +55,7 @@ impl Facts<'_> {
         })
     }
 
-    /// Which replica it is; of a global service, which node.
+    /// Returns the task's slot number, or its node ID for a global service.
     fn place(&self) -> String {
         match (self.task.slot, self.node) {
             (0, Some(node)) => node.id.to_string(),
@@ -60,17 +63,17 @@ impl Facts<'_> {
         }
     }
 
-    /// Fills in a text.
+    /// Expands the templates in a text.
     pub(crate) fn fill<'t>(&self, text: &'t str) -> Cow<'t, str> {
         replace(text, |inside| self.value(inside))
     }
 
-    /// What stands for the inside of a pair of double braces, if that names a field.
+    /// Evaluates the expression inside a pair of double braces, if it names a field.
     pub(crate) fn value(&self, inside: &str) -> Option<String> {
         self.field(&Field::read(inside)?)
     }
 
-    /// The container of the task, with everything filled in that can be.
+    /// Returns the task's container spec with all templates expanded.
     pub(crate) fn container(&self, container: &ContainerSpec) -> ContainerSpec {
         let mut container = container.clone();
         texts(&mut container, |text| {
@@ -82,7 +85,7 @@ impl Facts<'_> {
     }
 }
 
-/// Visits the texts of a container that may be templates: docker's choice, and labels.
+/// Visits the container fields that may contain templates: those that Docker allows, plus labels.
 fn texts(container: &mut ContainerSpec, mut visit: impl FnMut(&mut String)) {
     container.env.iter_mut().chain(&mut container.hostname).chain(container.labels.values_mut()).for_each(&mut visit);
     for mount in &mut container.mounts {
@@ -95,7 +98,7 @@ fn texts(container: &mut ContainerSpec, mut visit: impl FnMut(&mut String)) {
     }
 }
 
-/// Whether anything of a container is to be filled in for each task.
+/// Returns whether a container spec contains any template.
 pub(crate) fn is_in(container: &ContainerSpec) -> bool {
     let fixed = container.env.iter().chain(&container.hostname).chain(container.labels.values());
     let mounts = container.mounts.iter().flat_map(|mount| {
@@ -109,17 +112,17 @@ pub(crate) fn is_in(container: &ContainerSpec) -> bool {
     fixed.chain(mounts).any(|text| has_field(text))
 }
 
-/// Whether a text names a field.
+/// Returns whether a text references a template field.
 pub(crate) fn has_field(text: &str) -> bool {
     insides(text).any(|inside| Field::read(inside).is_some())
 }
 
-/// Whether a text depends on the node that a task is on.
+/// Returns whether a text depends on the task's node.
 pub(crate) fn names_node(text: &str) -> bool {
     insides(text).filter_map(Field::read).any(|field| field.name.starts_with(".Node"))
 }
 
-/// Whether a text may be `known` once it is filled in, by its beginning and its end.
+/// Returns whether a text could expand to `known`, judging by its prefix and suffix.
 pub(crate) fn may_be(text: &str, known: &str) -> bool {
     match (text.split_once("{{"), text.rsplit_once("}}")) {
         (Some((begin, _)), Some((_, end))) if has_field(text) => known.starts_with(begin) && known.ends_with(end),
@@ -127,28 +130,28 @@ pub(crate) fn may_be(text: &str, known: &str) -> bool {
     }
 }
 
-/// A text as it may be once it is filled in.
+/// Expands a text with placeholder values.
 pub(crate) fn sample(text: &str) -> Cow<'_, str> {
     replace(text, |inside| Field::read(inside).map(|_| "1".to_owned()))
 }
 
-/// What is wrong with the templates in a text, if anything: a field of docker's nouns that does not exist.
+/// Returns an error if a text references an unknown field of `.Service`, `.Node` or `.Task`.
 pub(crate) fn problem(text: &str) -> Option<String> {
     let is_ours = |inside: &&str| {
         [".Service", ".Node", ".Task"].iter().any(|noun| inside.trim_start_matches("index ").trim_start().starts_with(noun))
     };
     let unknown = insides(text).filter(is_ours).find(|inside| Field::read(inside).is_none())?;
-    Some(format!("has the template {{{{{unknown}}}}}, and there is no such field: there are {}", FIELDS.join(", ")))
+    Some(format!("uses the unknown template field {{{{{unknown}}}}}: valid fields are {}", FIELDS.join(", ")))
 }
 
-/// A field that a template names, with the key of a label.
+/// A template field, with the key if it selects a label.
 struct Field<'t> {
     name: &'static str,
     key: &'t str,
 }
 
 impl<'t> Field<'t> {
-    /// From `.Task.Slot`, `.Service.Labels.tier` or `index .Service.Labels "com.example.tier"`.
+    /// Parses `.Task.Slot`, `.Service.Labels.tier` or `index .Service.Labels "com.example.tier"`.
     fn read(inside: &'t str) -> Option<Self> {
         let (path, key) = match inside.strip_prefix("index ") {
             Some(rest) => rest.trim().split_once(' ').map(|(path, key)| (path, quoted(key)))?,
@@ -164,23 +167,23 @@ impl<'t> Field<'t> {
     }
 }
 
-/// A text between quotes.
+/// Returns the text between quotes.
 pub(crate) fn quoted(text: &str) -> Option<&str> {
     let text = text.trim();
     ['"', '`'].into_iter().find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote))
 }
 
-/// The insides of all double braces.
+/// Returns the expressions inside all double braces.
 fn insides(text: &str) -> impl Iterator<Item = &str> {
     text.split("{{").skip(1).filter_map(|rest| Some(inner(rest.split_once("}}")?.0)))
 }
 
-/// Without the marks that take away the space around a template.
+/// Removes whitespace and the `-` trim markers from an expression.
 fn inner(inside: &str) -> &str {
     inside.trim_start_matches('-').trim_end_matches('-').trim()
 }
 
-/// Replaces each pair of double braces for whose inside there is something else.
+/// Replaces each pair of double braces for whose expression `with` returns a value.
 pub(crate) fn replace(text: &str, mut with: impl FnMut(&str) -> Option<String>) -> Cow<'_, str> {
     let mut filled = String::new();
     let (mut done, mut from) = (0, 0);

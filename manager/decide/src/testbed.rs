@@ -1,6 +1,7 @@
-//! A small simulated cluster for tests: the real state, the real passes, and agents that move their tasks one step at a time.
+//! A small simulated cluster for tests: the real state, the real passes, and agents that advance
+//! their tasks one step at a time.
 //!
-//! Each pass is checked: it equals a full pass, and no change of it is refused.
+//! Each pass is checked: it must equal a full pass, and none of its changes may be rejected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -12,10 +13,11 @@ use cluster_types::*;
 
 use crate::{Dirty, Plan, pass};
 
-/// When every test begins.
+/// The start time of every test.
 pub(crate) const START: Timestamp = Timestamp(1_000_000);
 
-/// Timers further away than this are none to a test: nodes are heard, and giving up lost tasks takes a day.
+/// Tests ignore timers beyond this horizon, such as node timeouts and the one-day wait before tasks
+/// are orphaned.
 const HORIZON: Duration = Duration::from_secs(12 * 60 * 60);
 
 pub(crate) fn node_id(number: u128) -> NodeId {
@@ -26,7 +28,7 @@ pub(crate) fn service_id(number: u128) -> ServiceId {
     ServiceId::from_bits(1_000_000 + number)
 }
 
-/// A ready worker with 4 CPUs and 8 GiB.
+/// Returns a ready worker with 4 CPUs and 8 GiB.
 pub(crate) fn node(number: u128) -> Node {
     Node {
         meta: Meta::default(),
@@ -45,13 +47,13 @@ pub(crate) fn node(number: u128) -> Node {
     }
 }
 
-/// A new task of service 1.
+/// Returns a new task of service 1.
 pub(crate) fn task(number: u128) -> Task {
     let meta = Meta { created: START, updated: START, ..Meta::default() };
     Task { meta, ..Task::new(TaskId::from_bits(number), service_id(1), Version(1), 1) }
 }
 
-/// A replicated service without restart delay.
+/// Returns the spec of a replicated service with default settings.
 pub(crate) fn spec(name: &str, replicas: u64) -> ServiceSpec {
     let mut spec = ServiceSpec {
         name: name.to_owned(),
@@ -71,7 +73,7 @@ pub(crate) fn attachment(network: NetworkId) -> NetworkAttachment {
     NetworkAttachment { network, aliases: Vec::new(), address: None }
 }
 
-/// A cluster with the standard pool.
+/// Returns a cluster with the standard address pool.
 pub(crate) fn cluster() -> Cluster {
     let secret = JoinSecret { words: [1, 2], expires: None };
     Cluster {
@@ -88,7 +90,7 @@ pub(crate) fn cluster() -> Cluster {
     }
 }
 
-/// The network of services that name none.
+/// Returns the network of services that specify none.
 pub(crate) fn default_network() -> Network {
     let spec = NetworkSpec { name: DEFAULT_NETWORK_NAME.to_owned(), ..NetworkSpec::default() };
     let subnet = NetworkPool::standard().default_network().unwrap();
@@ -103,25 +105,25 @@ pub(crate) fn host_port(published: u16) -> PublishedPort {
     PublishedPort { target: 80, published, protocol: Protocol::Tcp, mode: PublishMode::Host, address: None }
 }
 
-/// The cluster.
+/// The simulated cluster.
 pub(crate) struct Testbed {
     pub(crate) state: State,
     pub(crate) now: Timestamp,
     pub(crate) dirty: Dirty,
-    /// When the last plan wants another pass.
+    /// The wake-up time of the last plan.
     pub(crate) wake_at: Option<Timestamp>,
     /// Images whose containers fail as soon as they run.
     pub(crate) broken: BTreeSet<String>,
     /// Images that no registry has.
     pub(crate) missing: BTreeSet<String>,
-    /// Entries with plans that were not empty.
+    /// The number of non-empty plans applied.
     pub(crate) writes: usize,
-    /// All that happened.
+    /// All events so far.
     pub(crate) events: Vec<Event>,
 }
 
 impl Testbed {
-    /// A cluster of ready nodes, numbered from 1.
+    /// Creates a cluster of ready nodes, numbered from 1.
     pub(crate) fn new(nodes: u128) -> Self {
         Self::with_pool(nodes, NetworkPool::standard())
     }
@@ -136,7 +138,7 @@ impl Testbed {
         bed
     }
 
-    /// A network with a subnet of its own, or none.
+    /// Creates a network with the given subnet.
     pub(crate) fn create_network(&mut self, number: u128, subnet: &str) -> NetworkId {
         let spec = NetworkSpec { name: format!("net-{number}"), ..NetworkSpec::default() };
         let (id, subnet) = (network_id(number), subnet.parse().unwrap());
@@ -149,7 +151,7 @@ impl Testbed {
         self.state.view()
     }
 
-    /// Applies changes as one entry; none may be refused.
+    /// Applies changes as one entry. None may be rejected.
     pub(crate) fn apply(&mut self, changes: Vec<Change>) {
         let index = self.state.index().0 + 1;
         let entry = Entry { request: RequestId::from_bits(u128::from(index)), at: self.now, mode: EntryMode::Each, changes };
@@ -190,11 +192,11 @@ impl Testbed {
         self.apply(vec![Change::Node(node_id(number), NodeStep::Status(status))]);
     }
 
-    /// One pass, checked against a full one, and applied.
+    /// Runs one pass, checks it against a full pass, and applies it.
     pub(crate) fn pass(&mut self) -> Plan {
         let view = self.view();
         let plan = self.plan(&view, &self.dirty);
-        assert_eq!(plan.changes, self.plan(&view, &Dirty::all()).changes, "a full pass decides otherwise than one for what changed");
+        assert_eq!(plan.changes, self.plan(&view, &Dirty::all()).changes, "the incremental pass differs from a full pass");
         self.wake_at = plan.wake_at.filter(|at| at.since(self.now) < HORIZON);
         self.dirty = plan.carry.clone();
         if !plan.changes.is_empty() {
@@ -204,7 +206,8 @@ impl Testbed {
         plan
     }
 
-    /// A pass of whose plan only the first changes are applied: the leader lost its post in between.
+    /// Runs a pass but applies only its first `keep` changes, as if the leader lost leadership in
+    /// between.
     pub(crate) fn cut_pass(&mut self, keep: usize) {
         let mut plan = self.plan(&self.view(), &self.dirty);
         plan.changes.truncate(keep);
@@ -212,7 +215,8 @@ impl Testbed {
         self.apply(plan.changes);
     }
 
-    /// A pass of whose plan some changes were lost and the others not: its batches are proposed side by side.
+    /// Runs a pass but drops some of its changes, which can happen because batches are proposed
+    /// concurrently.
     pub(crate) fn pass_without(&mut self, is_lost: impl Fn(&Change) -> bool) {
         let mut plan = self.plan(&self.view(), &self.dirty);
         plan.changes.retain(|change| !is_lost(change));
@@ -224,13 +228,15 @@ impl Testbed {
         pass(view, self.now, 7, dirty, &self.presence(view))
     }
 
-    /// All nodes are heard, so that liveness leaves them as the test set them.
+    /// Reports a fresh heartbeat for every ready node, so that the liveness step leaves node states
+    /// as the test set them.
     fn presence(&self, view: &View) -> crate::liveness::Presence {
         let sessions = view.nodes().filter(|node| node.status.state == NodeState::Ready).map(|node| (node.id, self.now)).collect();
         crate::liveness::Presence { leader_since: self.now, sessions, grace: 2 * HORIZON }
     }
 
-    /// Every ready node moves each of its tasks one step. Whether any moved.
+    /// Makes every ready node advance each of its tasks by one step. Returns whether any task
+    /// changed.
     pub(crate) fn agents(&mut self) -> bool {
         let view = self.view();
         let ready = |task: &Task| task.node.and_then(|node| view.node(node)).is_some_and(|node| node.status.state == NodeState::Ready);
@@ -260,7 +266,7 @@ impl Testbed {
         Some(end_or_move(task, next, self.now))
     }
 
-    /// The container of a task ends by itself.
+    /// Makes a task's container exit on its own.
     pub(crate) fn end(&mut self, task: TaskId, state: TaskState) {
         let task = Arc::clone(self.view().task(task).unwrap());
         self.apply(vec![end_or_move(&task, state, self.now)]);
@@ -270,12 +276,13 @@ impl Testbed {
         self.now = self.now.plus(by);
     }
 
-    /// Passes and agents take turns, and time jumps to the next wake, until nothing moves.
+    /// Alternates passes and agents, jumping to the next wake-up when idle, until the cluster
+    /// converges.
     pub(crate) fn settle(&mut self) {
         self.settle_checked(|_| ());
     }
 
-    /// The same, with a check after each pass.
+    /// Like [`Self::settle`], but calls `check` after each pass.
     pub(crate) fn settle_checked(&mut self, mut check: impl FnMut(&Self)) {
         for _ in 0..10_000 {
             let plan = self.pass();
@@ -284,22 +291,22 @@ impl Testbed {
             if moved || !plan.changes.is_empty() {
                 self.advance(Duration::from_millis(10));
             } else if let Some(at) = self.wake_at {
-                assert!(at > self.now, "a pass wants to be woken in the past");
+                assert!(at > self.now, "a pass scheduled a wake-up in the past");
                 self.now = at;
             } else {
                 return;
             }
         }
-        panic!("the cluster does not settle");
+        panic!("the cluster does not converge");
     }
 
-    /// The tasks of a service that are wanted, by slot, as people see them.
+    /// Returns a service's wanted tasks by slot, with the status that users see.
     pub(crate) fn wanted(&self, service: ServiceId) -> Vec<Arc<Task>> {
         let view = self.view();
         view.tasks_of_service(service).filter(|task| task.is_wanted()).map(|task| view.explained(task)).collect()
     }
 
-    /// How many tasks of a service run on each node.
+    /// Returns the number of a service's running tasks on each node.
     pub(crate) fn running(&self, service: ServiceId) -> BTreeMap<u128, usize> {
         let mut running = BTreeMap::new();
         for task in self.wanted(service).iter().filter(|task| task.status.state == TaskState::Running) {

@@ -1,7 +1,9 @@
-//! Whether a spec makes sense, before anything is proposed: every problem at once, each with the name of its field.
+//! Validates specs before anything is proposed. Reports all problems at once, each with the path of
+//! its field.
 //!
-//! An accepted spec never makes a later decider or a node panic, and is only refused later for what a node lacks (a path, an image).
-//! Names that are taken are found by apply. Called by the control API.
+//! An accepted spec never makes a later step or a node panic, and can only fail later because a
+//! node lacks something, such as a path or an image. Name conflicts are detected when the change is
+//! applied. Called by the control API.
 
 mod container;
 mod health;
@@ -32,12 +34,12 @@ pub use self::surroundings::service_in;
 pub use self::volumes::names_volume;
 use self::words::Words;
 
-/// One thing that is wrong with a spec.
+/// One validation error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
-    /// Path of the field, such as `task.container.mounts[0].target`.
+    /// The field's path, such as `task.container.mounts[0].target`.
     pub field: String,
-    /// What is wrong with it, and what is right.
+    /// A description of the error, with a remedy where there is one.
     pub reason: String,
 }
 
@@ -47,13 +49,13 @@ impl fmt::Display for Problem {
     }
 }
 
-/// What is wrong with the spec of a service. Empty is fine.
+/// Validates a service spec. Returns an empty list if it is valid.
 #[must_use]
 pub fn service(spec: &ServiceSpec) -> Vec<Problem> {
     let mut problems = Problems::default();
     let bytes = cluster_state::stored::size(spec);
     if bytes > limits::SPEC_BYTES {
-        problems.add("", format!("is {bytes} bytes when encoded: at most {} are allowed", limits::SPEC_BYTES));
+        problems.add("", format!("the encoded spec is {bytes} bytes: the limit is {} bytes", limits::SPEC_BYTES));
     }
     name(&mut problems, "name", &spec.name);
     labels(&mut problems, &spec.labels);
@@ -67,7 +69,7 @@ pub fn service(spec: &ServiceSpec) -> Vec<Problem> {
     problems.list
 }
 
-/// What is wrong with a named object. Empty is fine.
+/// Validates a named object. Returns an empty list if it is valid.
 #[must_use]
 pub fn named(object: &Named) -> Vec<Problem> {
     let mut problems = Problems { list: content(&object.name, &object.content), ..Problems::default() };
@@ -75,7 +77,7 @@ pub fn named(object: &Named) -> Vec<Problem> {
     problems.list
 }
 
-/// The same before there is an object.
+/// Validates the name and content of a named object before it is created.
 #[must_use]
 pub fn content(called: &str, content: &Content) -> Vec<Problem> {
     let mut problems = Problems::default();
@@ -96,7 +98,7 @@ pub fn content(called: &str, content: &Content) -> Vec<Problem> {
     problems.list
 }
 
-/// What is wrong with the content of a secret or config. Empty is fine.
+/// Validates the data of a secret or config. Returns an empty list if it is valid.
 #[must_use]
 pub fn value(kind: ValueKind, is_template: bool, data: &[u8]) -> Vec<Problem> {
     let mut problems = Problems::default();
@@ -104,20 +106,21 @@ pub fn value(kind: ValueKind, is_template: bool, data: &[u8]) -> Vec<Problem> {
     problems.list
 }
 
-/// What is wrong with another spec for a service that has one. Empty is fine.
+/// Validates a new spec for an existing service. Returns an empty list if it is valid.
 #[must_use]
 pub fn update(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Problem> {
     let mut problems = Problems { list: service(new), ..Problems::default() };
     if new.name != old.name {
-        problems.add("name", format!("cannot change: it is {}; create another service instead", Words(&old.name)));
+        problems.add("name", format!("cannot be changed from {}: create another service instead", Words(&old.name)));
     }
     if old.mode.word() != new.mode.word() {
-        problems.add("mode", format!("cannot change from {} to {}: create another service instead", old.mode.word(), new.mode.word()));
+        problems.add("mode", format!("cannot be changed from {} to {}: create another service instead", old.mode.word(), new.mode.word()));
     }
     problems.list
 }
 
-/// What is wrong with the spec of a network. Whether its subnet is free is for [`crate::network::subnet`]. Empty is fine.
+/// Validates a network spec. Returns an empty list if it is valid. [`crate::network::subnet`]
+/// checks whether its subnet is free.
 #[must_use]
 pub fn network(spec: &NetworkSpec) -> Vec<Problem> {
     let mut problems = Problems::default();
@@ -125,32 +128,33 @@ pub fn network(spec: &NetworkSpec) -> Vec<Problem> {
     problems.list
 }
 
-/// What is wrong with the spec of a node. Labels are such that constraints can name them. Empty is fine.
+/// Validates a node spec. Labels must be usable in constraints. Returns an empty list if it is
+/// valid.
 #[must_use]
 pub fn node(spec: &NodeSpec) -> Vec<Problem> {
     let mut problems = Problems::default();
     for (key, value) in &spec.labels {
         if !words::is_constraint_word(key) {
-            problems.add("labels", format!("{} is not a label: use letters, digits and - _ . : /", Words(key)));
+            problems.add("labels", format!("{} is not a valid label key: use letters, digits and - _ . : /", Words(key)));
         }
         if !value.is_empty() && !words::is_constraint_word(value) {
             problems.add(
                 &format!("labels[{}]", Words(key)),
-                format!("{} cannot be in a constraint: use letters, digits and - _ . : /", Words(value)),
+                format!("{} is not a valid label value: use letters, digits and - _ . : /", Words(value)),
             );
         }
     }
     if spec.drain.max_unavailable == 0 {
-        problems.add("drain.max_unavailable", "must be at least 1: with 0 nothing could ever move");
+        problems.add("drain.max_unavailable", "must be at least 1, or no task could ever move");
     }
     let bytes: usize = spec.labels.iter().map(|(key, value)| key.len() + value.len()).sum();
     if bytes > limits::SPEC_BYTES {
-        problems.add("labels", format!("are {bytes} bytes together: at most {} are allowed", limits::SPEC_BYTES));
+        problems.add("labels", format!("the total size is {bytes} bytes: the limit is {} bytes", limits::SPEC_BYTES));
     }
     problems.list
 }
 
-/// The problems found so far, and the path to where the search is.
+/// The problems found so far, and the path of the field being checked.
 #[derive(Default)]
 struct Problems {
     list: Vec<Problem>,
@@ -158,13 +162,13 @@ struct Problems {
 }
 
 impl Problems {
-    /// A problem of a field at the present path; the empty field is the path itself.
+    /// Adds a problem for a field below the current path. An empty `field` means the path itself.
     fn add(&mut self, field: &str, reason: impl Into<String>) {
         let dot = if self.path.is_empty() || field.is_empty() || field.starts_with('[') { "" } else { "." };
         self.list.push(Problem { field: format!("{}{dot}{field}", self.path), reason: reason.into() });
     }
 
-    /// Searches one level deeper.
+    /// Runs checks with `field` appended to the path.
     fn within(&mut self, field: &str, search: impl FnOnce(&mut Self)) {
         let length = self.path.len();
         let dot = if self.path.is_empty() || field.starts_with('[') { "" } else { "." };
@@ -174,7 +178,7 @@ impl Problems {
         self.path.truncate(length);
     }
 
-    /// Searches each element of a list.
+    /// Runs checks on each element of a list.
     fn each<T>(&mut self, field: &str, list: &[T], search: impl Fn(&mut Self, &T)) {
         for (place, element) in list.iter().enumerate() {
             self.within(&format!("{field}[{place}]"), |problems| search(problems, element));
@@ -187,23 +191,23 @@ fn name(problems: &mut Problems, field: &str, name: &str) {
         let most = limits::NAME_CHARACTERS;
         let like = words::dns_label_like(name).map(|like| format!(", such as `{like}`")).unwrap_or_default();
         problems
-            .add(field, format!("{} is not a name: use 1 to {most} of a-z, 0-9, - and _, with no - or _ at either end{like}", Words(name)));
+            .add(field, format!("{} is not a valid name: use 1 to {most} characters from a-z, 0-9, - and _, with no - or _ at either end{like}", Words(name)));
     }
 }
 
 fn duration(problems: &mut Problems, field: &str, duration: Duration) {
     if duration > limits::DURATION_MAX {
-        problems.add(field, "is longer than a year");
+        problems.add(field, "must be at most 1 year");
     }
 }
 
 fn labels(problems: &mut Problems, labels: &BTreeMap<String, String>) {
     if labels.keys().any(|key| key.trim().is_empty()) {
-        problems.add("labels", "has a label without a name");
+        problems.add("labels", "a label key must not be empty");
     }
 }
 
-/// Whether something can be mounted at this path of a container.
+/// Returns whether a path is a valid mount target in a container.
 pub(crate) fn is_mount_target(path: &str) -> bool {
     let mut problems = Problems::default();
     mounts::target(&mut problems, path);

@@ -1,5 +1,6 @@
-//! Which secrets and configs a node has to hold now: those of the tasks that it is to start, and no others. A container that runs has its
-//! files, so the node forgets them again. Called by the dispatcher for each open session, and for each event to know whose session has to look.
+//! Determines which secrets and configs a node must hold: only those of the tasks that it is about
+//! to start. A running container already has its files, so the node then drops them. The dispatcher
+//! calls this for each open session, and for each event to find the session to update.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use cluster_types::{
 
 use crate::template::{self, Facts};
 
-/// What a node holds for what it is told to run.
+/// Returns the secrets and configs that a node needs for its assignments.
 #[must_use]
 pub fn wanted(view: &View, node: NodeId, told: &Assignments) -> Items<NodeValue> {
     let needy = told.values().filter(|task| !task.spec.container.values.is_empty() && task.desired <= DesiredState::Running);
@@ -23,8 +24,8 @@ pub fn wanted(view: &View, node: NodeId, told: &Assignments) -> Items<NodeValue>
     all.map(|value| (value.key, Arc::new(value))).collect()
 }
 
-/// The node that has to forget a secret or config, for a task of it runs or has ended. That is a mere report, which changes nothing else that the
-/// node is told.
+/// Returns the node that must drop a secret or config because a task started or finished. Such a
+/// status report changes nothing else that the node is sent.
 #[must_use]
 pub fn concerns(event: &Event, view: &View) -> Option<NodeId> {
     let task = event.after().and_then(Object::task)?;
@@ -47,7 +48,7 @@ fn of_task(view: &View, node: NodeId, task: &Task) -> Vec<NodeValue> {
     maker.mounts.iter().filter_map(|mount| maker.make(mount)).collect()
 }
 
-/// Makes the contents of one task's files.
+/// Renders the contents of one task's files.
 struct Maker<'a> {
     view: &'a View,
     mounts: &'a [ValueMount],
@@ -67,7 +68,8 @@ impl Maker<'_> {
         Some((values, &values.version(mount.number)?.data))
     }
 
-    /// Fills in docker's fields, and its three functions: what the same container gets besides, and its variables.
+    /// Expands Docker's template fields and its `secret`, `config` and `env` functions, which read
+    /// the same container's files and environment variables.
     fn fill(&self, data: &Payload) -> Payload {
         let Ok(text) = std::str::from_utf8(data.bytes()) else { return data.clone() };
         match template::replace(text, |inside| self.facts.value(inside).or_else(|| self.call(inside))) {

@@ -1,5 +1,5 @@
-//! Whether the data of volumes can move to a node, and the tasks that use them with it. Asked before anything stops; who copies the data is the
-//! managers' shell.
+//! Checks whether volumes, and the tasks that use them, can move to a node. Called before anything
+//! is stopped. The managers' I/O layer copies the data.
 
 use std::sync::Arc;
 
@@ -8,86 +8,86 @@ use cluster_types::{Content, Named, NamedId, Node, NodeId, NodeState, Task, Time
 
 use crate::schedule::{Refusal, refusal_after_move};
 
-/// What is in the way, and what to do about it.
+/// The reason why a move is impossible, and a remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Obstacle {
-    /// Why it cannot be.
+    /// The reason.
     pub why: String,
-    /// What could be done.
+    /// The remedy.
     pub fix: String,
 }
 
-/// The first thing in the way of a move.
+/// Returns the first reason why the volumes cannot move to `to`.
 #[must_use]
 pub fn obstacle(view: &View, now: Timestamp, volumes: &[Arc<Named>], to: &Node) -> Option<Obstacle> {
     let names: Vec<&str> = volumes.iter().map(|named| named.name.as_str()).collect();
     let closed = (to.status.state != NodeState::Ready).then(|| Obstacle {
         why: format!("{} is {}", hostname(view, to.id), state(to.status.state)),
-        fix: "see all: cluster node ls".to_owned(),
+        fix: "check the nodes: cluster node ls".to_owned(),
     });
     let stays = || volumes.iter().find_map(|named| stays(view, named, to.id));
     closed.or_else(stays).or_else(|| users(view, volumes).find_map(|task| stranded(view, now, task, &names, to.id)))
 }
 
-/// The tasks that use one of these volumes now.
+/// Returns the tasks that currently use any of the volumes.
 pub fn users<'v>(view: &'v View, volumes: &[Arc<Named>]) -> impl Iterator<Item = &'v Arc<Task>> {
     let ids: Vec<NamedId> = volumes.iter().map(|named| named.id).collect();
     let uses = move |task: &&Arc<Task>| task.volumes.iter().any(|volume| ids.contains(volume));
     view.tasks().filter(uses).filter(|task| task.is_wanted() && task.holds_resources())
 }
 
-/// Why a volume stays where it is.
+/// Returns why a volume cannot move.
 fn stays(view: &View, named: &Named, to: NodeId) -> Option<Obstacle> {
     let Content::Volume(Volume { node, each_node, options, moving, .. }) = &named.content else { return None };
     let name = &named.name;
     let obstacle = |why: String, fix: String| Some(Obstacle { why: format!("volume {name} {why}"), fix });
     if *each_node {
         let fix = format!("copy it: cluster volume export {name}@NODE | cluster volume import --replace {name}@NODE");
-        return obstacle("is each node's own".to_owned(), fix);
+        return obstacle("has a separate copy on each node".to_owned(), fix);
     }
     if !options.is_empty() {
         return obstacle(
-            "has options, so its data is not the cluster's to move".to_owned(),
-            format!("see them: cluster volume inspect {name}"),
+            "has driver options, so the cluster does not manage its data".to_owned(),
+            format!("show the options: cluster volume inspect {name}"),
         );
     }
     if let Some(moving) = moving {
-        return obstacle(format!("moves to {} already", hostname(view, moving.to)), "wait for the end of that".to_owned());
+        return obstacle(format!("is already moving to {}", hostname(view, moving.to)), "wait for that move to finish".to_owned());
     }
     let Some(from) = *node else {
-        return obstacle("has no data yet".to_owned(), "it comes to be where the first task that uses it runs".to_owned());
+        return obstacle("has no data yet".to_owned(), "it will be created on the node of the first task that uses it".to_owned());
     };
     if from == to {
         return obstacle(
-            format!("is on {} already", hostname(view, to)),
-            format!("name another node: cluster volume move {name} --to NODE"),
+            format!("is already on {}", hostname(view, to)),
+            format!("choose another node: cluster volume move {name} --to NODE"),
         );
     }
     match view.node(from).map(|node| node.status.state) {
         Some(NodeState::Ready) => None,
         other => {
             let why = format!("is on {}, which is {}", hostname(view, from), other.map_or("gone", state));
-            obstacle(why, "its data can be copied when that node is back".to_owned())
+            obstacle(why, "try again when that node is back online".to_owned())
         }
     }
 }
 
-/// Why a task could not follow its volumes.
+/// Returns why a task could not follow its volumes.
 fn stranded(view: &View, now: Timestamp, task: &Task, names: &[&str], to: NodeId) -> Option<Obstacle> {
     let spec = view.spec_of(task)?;
     let (name, host) = (task.name(&spec.name), hostname(view, to));
     if spec.mode.is_global() {
-        let why = format!("{name} uses it, and belongs on {}", task.node.map(|node| hostname(view, node)).unwrap_or_default());
-        return Some(Obstacle { why, fix: format!("remove it first: cluster service rm {}", spec.name) });
+        let why = format!("the volume is used by {name}, a global task that must stay on {}", task.node.map(|node| hostname(view, node)).unwrap_or_default());
+        return Some(Obstacle { why, fix: format!("remove the service first: cluster service rm {}", spec.name) });
     }
     Some(match refusal_after_move(view, now, task, names, to)? {
         Refusal::Volume { volume, place } => Obstacle {
-            why: format!("{name} also has volume {volume}, which is on {place}"),
+            why: format!("{name} also uses volume {volume}, which is on {place}"),
             fix: format!("move them together: cluster volume move {} {volume} --to {host}", names.join(" ")),
         },
         refusal => Obstacle {
-            why: format!("{name} uses it and could not follow: {host} {refusal}"),
-            fix: format!("see which nodes would: cluster why {name}"),
+            why: format!("{name} uses the volume and cannot move with it: {host} {refusal}"),
+            fix: format!("see which nodes could run it: cluster why {name}"),
         },
     })
 }
@@ -98,7 +98,7 @@ fn hostname(view: &View, id: NodeId) -> String {
 
 fn state(state: NodeState) -> &'static str {
     match state {
-        NodeState::Unknown => "not there yet",
+        NodeState::Unknown => "not connected yet",
         NodeState::Ready => "ready",
         NodeState::Disconnected => "disconnected",
         NodeState::Down => "down",
@@ -132,11 +132,11 @@ mod tests {
         };
         let (here, there) = (format!("node-{}", home.bits()), format!("node-{}", to.bits()));
         assert_eq!(why(&bed, &["data", "logs"], to), None);
-        assert_eq!(why(&bed, &["data"], to), Some(format!("db.1 also has volume logs, which is on {here}")));
-        assert_eq!(why(&bed, &["data", "logs"], home), Some(format!("volume data is on {here} already")));
+        assert_eq!(why(&bed, &["data"], to), Some(format!("db.1 also uses volume logs, which is on {here}")));
+        assert_eq!(why(&bed, &["data", "logs"], home), Some(format!("volume data is already on {here}")));
         bed.update(db, |spec| spec.task.placement.constraints = vec![format!("node.hostname=={here}").parse().unwrap()]);
         bed.settle();
-        let refused = format!("db.1 uses it and could not follow: {there} node.hostname == {here} does not hold");
+        let refused = format!("db.1 uses the volume and cannot move with it: {there} does not satisfy the constraint node.hostname == {here}");
         assert_eq!(why(&bed, &["data", "logs"], to), Some(refused));
         bed.set_node(to.bits(), NodeState::Down);
         assert_eq!(why(&bed, &["data", "logs"], to), Some(format!("{there} is down")));

@@ -1,4 +1,4 @@
-//! Who fetches what when, over whole updates on the simulated cluster.
+//! Tests of which nodes prefetch which image during complete updates on the simulated cluster.
 
 use std::time::Duration;
 
@@ -7,7 +7,8 @@ use cluster_types::*;
 use super::*;
 use crate::testbed::{Testbed, node_id, spec};
 
-/// What the dispatcher keeps, checked at each step against what a new leader would say.
+/// The dispatcher's incremental plan, compared at each step with the plan that a new leader would
+/// compute.
 struct Watch {
     ahead: Ahead,
     seen: usize,
@@ -18,7 +19,7 @@ impl Watch {
         Self { ahead: Ahead::of(&bed.view()), seen: bed.events.len() }
     }
 
-    /// The nodes that are told something after what happened, by their numbers.
+    /// Applies the new events and returns the numbers of the nodes that have an image to prefetch.
     fn look(&mut self, bed: &Testbed) -> BTreeSet<u128> {
         let view = bed.view();
         let before: BTreeMap<NodeId, _> = view.nodes().map(|node| (node.id, self.ahead.wanted(node.id))).collect();
@@ -27,14 +28,14 @@ impl Watch {
         let anew = Ahead::of(&view);
         for (node, before) in before {
             let wanted = self.ahead.wanted(node);
-            assert_eq!(wanted, anew.wanted(node), "any leader says the same");
-            assert_eq!(changed.contains(&node), before != wanted, "who hears something else is woken, and nobody else");
+            assert_eq!(wanted, anew.wanted(node), "every leader computes the same plan");
+            assert_eq!(changed.contains(&node), before != wanted, "exactly the nodes whose list changed are notified");
         }
         view.nodes().filter(|node| !self.ahead.wanted(node.id).is_empty()).map(|node| node.id.bits()).collect()
     }
 }
 
-/// A service on settled nodes, and what is told of it from now on.
+/// Creates a converged service and starts watching its prefetch plan.
 fn settled(nodes: u128, replicas: u64) -> (Testbed, ServiceId, Watch) {
     let mut bed = Testbed::new(nodes);
     let web = bed.create(1, spec("web", replicas));
@@ -63,10 +64,10 @@ fn the_next_nodes_have_the_image_when_their_turn_comes_and_never_all_at_once() {
             most = most.max(now.len());
             asked.extend(now);
         });
-        assert_eq!(late, BTreeSet::new(), "{replicas} on {nodes}: nobody gets a task before it was asked to fetch its image");
-        assert_eq!(asked.len() as u128, nodes.min(replicas.into()), "nobody fetches in vain");
+        assert_eq!(late, BTreeSet::new(), "{replicas} on {nodes}: no node gets a task before it was asked to prefetch the image");
+        assert_eq!(asked.len() as u128, nodes.min(replicas.into()), "no node prefetches needlessly");
         assert!(most <= NODES + 1, "{most} at once");
-        assert_eq!(watch.look(&bed), BTreeSet::new(), "when it is over nothing is left");
+        assert_eq!(watch.look(&bed), BTreeSet::new(), "nothing is left after the update");
     }
 }
 

@@ -1,4 +1,5 @@
-//! Blocks of nodes that are gone: free again once no address in them is in use. Their tasks may outlive them for a moment.
+//! Releases the address blocks of removed nodes once none of their addresses is in use. Tasks can
+//! briefly outlive their node.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +8,8 @@ use cluster_types::{BlockOwner, Network, NetworkId};
 use super::pools::Pools;
 use crate::draft::Draft;
 
-/// Releases them when a node went, or when the last address of such a block was given back.
+/// Releases unused blocks of removed nodes, either when the node is removed or when the block's
+/// last address is freed.
 pub(super) fn release(draft: &Draft<'_>, pools: &mut Pools) {
     for (network, number) in orphaned(draft) {
         let is_idle = |network: &Network| network.block(number).is_some_and(|block| draft.view.addresses_within(block).next().is_none());
@@ -17,7 +19,7 @@ pub(super) fn release(draft: &Draft<'_>, pools: &mut Pools) {
     }
 }
 
-/// The blocks of nodes that are gone, as far as something of them can have changed.
+/// Returns the blocks of removed nodes whose usage may have changed.
 fn orphaned(draft: &Draft<'_>) -> BTreeSet<(NetworkId, u32)> {
     let is_gone = |owner: &BlockOwner| owner.node().is_some_and(|node| draft.node(node).is_none());
     if draft.is_full() || draft.nodes_due().iter().any(|node| draft.node(*node).is_none()) {

@@ -1,8 +1,9 @@
-//! What each service is given: an address in each of its networks, and its ingress ports with their real numbers.
+//! Allocates each service's endpoint: a VIP in each of its networks, and its ingress ports.
 //!
-//! What it has and still wants, it keeps. Who asks for a certain address gets it before the others choose; while that cannot be had, another one
-//! stands in for it. What cannot be had is named in the endpoint's error, the rest is given all the same, and a service
-//! that lacks something is looked at in every pass.
+//! A service keeps the allocations that it still needs. Services that request a specific address
+//! are handled first, and get a substitute while that address is unavailable. Failures are recorded
+//! in the endpoint's error and do not block the other allocations. A service with a failed
+//! allocation is retried in every pass.
 
 use std::collections::BTreeMap;
 use std::iter;
@@ -15,7 +16,7 @@ use super::pools::{Lack, Pools};
 use super::ports::Ports;
 use crate::draft::Draft;
 
-/// Looks at each service that changed or lacks something.
+/// Reconciles the endpoint of each service that changed or has a pending allocation.
 pub(super) fn settle(draft: &mut Draft<'_>, pools: &mut Pools) {
     let mut ports = Ports::default();
     let mut services: Vec<Arc<Service>> = draft.endpoints_due().into_iter().filter_map(|id| draft.service(id)).collect();

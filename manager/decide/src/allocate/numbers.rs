@@ -1,10 +1,12 @@
-//! The number of each node in the overlay: the smallest that is free, from 1, as far as the pool has addresses for nodes.
+//! Assigns each node its overlay number: the lowest free number, from 1 up to the number of node
+//! addresses in the pool.
 
 use cluster_types::{Change, NodeId, NodeStep, ObjectKey, bug};
 
 use crate::draft::Draft;
 
-/// Numbers the nodes that have none. Where the pool is used up they wait for another node to go.
+/// Assigns numbers to the nodes that have none. If the pool is exhausted, they wait until another
+/// node is removed.
 pub(super) fn give(draft: &mut Draft<'_>) {
     let Some(pool) = draft.view.cluster().map(|cluster| cluster.network) else { return };
     let lacks = |id: &NodeId| draft.node(*id).is_some_and(|node| node.number.is_none());
@@ -19,13 +21,13 @@ pub(super) fn give(draft: &mut Draft<'_>) {
         match free.next() {
             Some(number) => draft.push(Change::Node(node, NodeStep::Number(number))),
             None => {
-                draft.lack_number(node, format!("it has no place in the overlay: the pool {} has {last} addresses for nodes", pool.pool))
+                draft.lack_number(node, format!("cannot join the overlay network: the address pool {} has only {last} node addresses", pool.pool))
             }
         }
     }
 }
 
-/// The numbers up to `last` that are not among those taken, which come in order.
+/// Returns the numbers from 1 to `last` that are not in `taken`, which must be sorted.
 fn free(taken: impl Iterator<Item = u16>, last: u16) -> impl Iterator<Item = u16> {
     let mut taken = taken.peekable();
     (1..=last).filter(move |number| {

@@ -1,7 +1,9 @@
-//! Free addresses of networks: which one a task or service gets, and which block its owner must claim for that first.
+//! IP address allocation: picks a free address for a task or service, and claims a block for its
+//! owner if necessary.
 //!
-//! Belongs to one pass. It looks at a network when it is first asked for an address there, and remembers what it has given since: what the
-//! view says is in use stays so until the next pass. It never fails half: a task gets an address in each of its networks, or none.
+//! The allocator lives for one pass. It loads a network on first use and tracks its own allocations
+//! from then on. Addresses that are in use in the view stay in use until the next pass. Allocation
+//! is atomic: a task gets an address in all of its networks or in none.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -13,55 +15,57 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::{BlockOwner, Change, Network, NetworkId, NetworkStep, TaskAddress, bug};
 
-/// Owners that are looked for one by one before all are.
+/// The number of owners whose blocks are found by separate scans before all owners are indexed at
+/// once.
 const WALKS: usize = 4;
 
-/// The networks that a pass has looked at, and the changes of their blocks that it needs, in order. These go before all that uses them.
+/// The networks that a pass has loaded, and the block changes that it needs, in order. These
+/// changes must precede any change that uses the blocks.
 #[derive(Default)]
 pub(crate) struct Pools {
     networks: BTreeMap<NetworkId, Pool>,
     changes: Vec<Change>,
 }
 
-/// Why there is no address.
+/// The reason why an address could not be allocated.
 #[derive(Debug, Clone)]
 pub(crate) enum Lack {
-    /// The network is gone.
+    /// The network no longer exists.
     Gone(NetworkId),
-    /// All blocks are in use, and those of the asker are full.
+    /// All blocks are in use, and the requester's own blocks are full.
     Spent(Arc<Network>),
-    /// The one address that was asked for is another's, or lies among those of a node's tasks.
+    /// The requested address is in use, or is in a block that a node uses for its tasks.
     Taken(Arc<Network>, Ipv4Addr),
 }
 
-/// One network.
+/// The allocation state of one network.
 struct Pool {
     network: Arc<Network>,
     /// The blocks that this pass claims or releases.
     changed: BTreeMap<u32, Option<BlockOwner>>,
-    /// The blocks of owners, in order: of those that were asked for, or of all.
+    /// The sorted blocks of each owner looked up so far, or of all owners if `knows_all` is set.
     owned: BTreeMap<BlockOwner, Vec<u32>>,
     knows_all: bool,
-    /// The addresses in use, a bit for each, of the blocks that were looked at.
+    /// A bitmap of used addresses for each block loaded so far.
     used: BTreeMap<u32, u64>,
-    /// All blocks without an owner are in it.
+    /// A range that contains every unowned block.
     free: Range<u32>,
-    /// Whether no block is to be had any more: that does not change within a pass.
+    /// Whether no more blocks are available. Cached for the rest of the pass.
     is_spent: bool,
 }
 
-/// An address that is free.
+/// A free address and its position in its block.
 struct Choice {
     address: TaskAddress,
     block: u32,
     bit: u64,
-    /// Whether the block is not yet the asker's.
+    /// Whether the block already belongs to the requester.
     is_claimed: bool,
 }
 
 impl Pools {
-    /// An address in each of the networks, out of blocks of the owner. `seed` says where the search begins: with that of an id, an address
-    /// that was given back is not soon given to another.
+    /// Allocates an address in each network from the owner's blocks. `seed` determines where the
+    /// search starts. Deriving it from an ID makes it unlikely that a freed address is reused soon.
     pub(crate) fn take(
         &mut self,
         view: &View,
@@ -79,7 +83,7 @@ impl Pools {
         Ok(choices.into_iter().map(|choice| choice.address).collect())
     }
 
-    /// One address and no other, for a service.
+    /// Allocates a specific address for a service.
     pub(crate) fn take_exactly(&mut self, view: &View, wish: TaskAddress) -> Result<TaskAddress, Lack> {
         let pool = self.pool(view, wish.network)?;
         let choice = pool.exactly(view, wish.address).ok_or_else(|| Lack::Taken(Arc::clone(&pool.network), wish.address))?;
@@ -87,23 +91,23 @@ impl Pools {
         Ok(choice.address)
     }
 
-    /// A whole block for an owner that has none.
+    /// Claims a block for an owner that has none.
     pub(crate) fn take_block(&mut self, view: &View, network: NetworkId, owner: BlockOwner) -> Result<(), Lack> {
         self.take(view, [network], owner, 0).map(drop)
     }
 
-    /// Why an owner would get no addresses. It gives none.
+    /// Returns the error that an allocation for this owner would fail with, without allocating.
     pub(crate) fn lack(&mut self, view: &View, networks: &[NetworkId], owner: BlockOwner) -> Option<Lack> {
         let choose = |network: &NetworkId| self.pool(view, *network)?.choose(view, owner, 0).map(drop);
         networks.iter().map(choose).find_map(Result::err)
     }
 
-    /// Which of the networks does not exist.
+    /// Returns an error for the first network that does not exist.
     pub(crate) fn missing(view: &View, networks: &[NetworkId]) -> Option<Lack> {
         networks.iter().find(|network| view.network(**network).is_none()).map(|network| Lack::Gone(*network))
     }
 
-    /// Gives back a block that is not in use.
+    /// Releases an unused block.
     pub(crate) fn release(&mut self, view: &View, network: NetworkId, block: u32) {
         if let Ok(pool) = self.pool(view, network) {
             pool.free(block);
@@ -111,7 +115,7 @@ impl Pools {
         }
     }
 
-    /// The changes of blocks so far.
+    /// Removes and returns the block changes made so far.
     pub(crate) fn drain(&mut self) -> Vec<Change> {
         std::mem::take(&mut self.changes)
     }
@@ -149,13 +153,14 @@ impl Pool {
         self.changed.get(&block).copied().unwrap_or_else(|| self.network.blocks.get(&block).copied())
     }
 
-    /// All blocks that have an owner, in no order.
+    /// Returns all owned blocks, in no particular order.
     fn blocks(&self) -> impl Iterator<Item = (u32, BlockOwner)> {
         let kept = self.network.blocks.iter().filter(|(block, _)| !self.changed.contains_key(block)).map(|(block, owner)| (*block, *owner));
         kept.chain(self.changed.iter().filter_map(|(block, owner)| Some((*block, (*owner)?))))
     }
 
-    /// The blocks of an owner, in order. One walk finds those of one owner, and when several have been asked for, those of all.
+    /// Returns an owner's blocks, sorted. The first few lookups scan for one owner each; after
+    /// that, one scan indexes all owners.
     fn owned(&mut self, owner: BlockOwner) -> &mut Vec<u32> {
         if !self.knows_all && !self.owned.contains_key(&owner) {
             self.knows_all = self.owned.len() >= WALKS;
@@ -169,7 +174,7 @@ impl Pool {
         self.owned.entry(owner).or_default()
     }
 
-    /// A free address in a block of the owner, or in one that it is to claim.
+    /// Finds a free address in one of the owner's blocks, or in a block that the owner must claim.
     fn choose(&mut self, view: &View, owner: BlockOwner, seed: u128) -> Result<Choice, Lack> {
         let own = self.owned(owner).len();
         let start = part(seed >> 64, own);
@@ -184,7 +189,8 @@ impl Pool {
         choice.ok_or_else(|| Lack::Spent(Arc::clone(&self.network)))
     }
 
-    /// An address that a service asks for, if nobody has it, nor its block.
+    /// Returns the address that a service requested, if it is free and no other owner uses its
+    /// block.
     fn exactly(&mut self, view: &View, address: Ipv4Addr) -> Option<Choice> {
         let number = self.network.block_of(address)?;
         let bit = 1 << self.network.block(number)?.index(address)?;
@@ -202,7 +208,7 @@ impl Pool {
         Some(Choice { address, block: number, bit: 1 << index, is_claimed })
     }
 
-    /// The addresses of a block that are in use. A block has 64 at most.
+    /// Returns the bitmap of a block's used addresses. A block has at most 64 addresses.
     fn used(&mut self, view: &View, number: u32) -> u64 {
         if let Some(used) = self.used.get(&number) {
             return *used;
@@ -214,8 +220,9 @@ impl Pool {
         used
     }
 
-    /// A block that nobody has, or that its owner does not use: of a node that is gone, then of an owner that has others, then of any that
-    /// can be reached. Whether one that is lent is used, nobody here knows.
+    /// Finds an unowned block, or else an unused block to reclaim: first from a removed node, then
+    /// from an owner with other blocks, then from any owner. Leased blocks are never reclaimed,
+    /// because the managers cannot tell whether they are in use.
     fn spare(&mut self, view: &View, asker: BlockOwner) -> Option<u32> {
         if let Some(block) = self.unowned(asker) {
             return Some(block);
@@ -230,8 +237,8 @@ impl Pool {
         idle.map(|(block, _)| block)
     }
 
-    /// A block that nobody has. Who chose a subnet may want certain addresses of it for services, and people count from its beginning: nodes
-    /// are given its end.
+    /// Finds an unowned block. If the user chose the subnet, nodes get blocks from its end, because
+    /// users tend to pick low addresses for their services.
     fn unowned(&mut self, asker: BlockOwner) -> Option<u32> {
         while !self.free.is_empty() && self.owner(self.free.start).is_some() {
             self.free.start += 1;
@@ -243,7 +250,7 @@ impl Pool {
         (!self.free.is_empty()).then_some(if is_from_end { self.free.end.saturating_sub(1) } else { self.free.start })
     }
 
-    /// How much an owner is hurt by the loss of an idle block.
+    /// Returns the cost to an owner of losing an unused block.
     fn worth(&mut self, view: &View, owner: BlockOwner) -> u8 {
         let is_gone = matches!(owner, BlockOwner::Node(node) if view.node(node).is_none());
         if is_gone { 0 } else { 2 - u8::from(self.owned(owner).len() > 1) }
@@ -265,7 +272,7 @@ impl Pool {
     }
 }
 
-/// Where in `count` places a search begins.
+/// Returns the index below `count` at which a search starts.
 fn part(seed: u128, count: usize) -> usize {
     usize::try_from(seed % u128::try_from(count.max(1)).unwrap_or(1)).unwrap_or(0)
 }
@@ -273,14 +280,14 @@ fn part(seed: u128, count: usize) -> usize {
 impl fmt::Display for Lack {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Gone(network) => write!(f, "network {network} does not exist any more"),
+            Self::Gone(network) => write!(f, "network {network} no longer exists"),
             Self::Taken(network, address) => {
-                write!(f, "the address {address} of network {} is another's, or among those of a node's tasks", network.spec.name)
+                write!(f, "address {address} in network {} is already in use or reserved for a node's tasks", network.spec.name)
             }
             Self::Spent(network) => {
                 let (name, subnet, blocks) = (&network.spec.name, network.subnet, network.block_count());
                 let size = subnet.size() / blocks.max(1);
-                write!(f, "network {name} ({subnet}) has no free address: all of its {blocks} blocks of {size} are in use")
+                write!(f, "network {name} ({subnet}) has no free address: all {blocks} blocks of {size} addresses are in use")
             }
         }
     }

@@ -1,4 +1,5 @@
-//! Ingress ports: open on every host, so that each belongs to one service. As asked, or out of a range where the cluster chooses.
+//! Allocates ingress ports. An ingress port is open on every host, so it can belong to only one
+//! service. A service either requests a port number or gets one from the dynamic range.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -7,22 +8,24 @@ use cluster_types::{Protocol, PublishMode, PublishedPort, Service, ServiceId, bu
 
 use crate::draft::Draft;
 
-/// Where the cluster chooses from. Swarm's range.
+/// The range of automatically assigned ports, as in Swarm.
 const AUTOMATIC: RangeInclusive<u16> = 30_000..=32_767;
 
 type Port = (u16, Protocol);
 
-/// The ports that a pass gives.
+/// The port allocations of one pass.
 #[derive(Default)]
 pub(super) struct Ports {
-    /// Those given so far, and to whom.
+    /// The ports allocated so far, with the names of their services.
     given: BTreeMap<Port, String>,
-    /// Those that services open on single hosts: the cluster does not choose them. Known once it has to choose.
+    /// The ports that services publish in host mode, which are never assigned automatically.
+    /// Computed on first use.
     on_hosts: Option<BTreeSet<Port>>,
 }
 
 impl Ports {
-    /// The ports of a service in the order of its spec. Those that it asks for come first, then those that were chosen before.
+    /// Allocates a service's ports and returns them in spec order. Requested ports are allocated
+    /// first, then earlier automatic ports are reused.
     pub(super) fn give(&mut self, draft: &Draft<'_>, service: &Service, lacks: &mut Vec<String>) -> Vec<PublishedPort> {
         let wanted: Vec<&PublishedPort> = service.spec.ports.iter().filter(|port| is_ingress(port)).collect();
         let mut given = vec![None; wanted.len()];
@@ -41,14 +44,15 @@ impl Ports {
     fn asked(&mut self, draft: &Draft<'_>, service: &Service, port: &PublishedPort, lacks: &mut Vec<String>) -> Option<PublishedPort> {
         match self.holder(draft, service.id, (port.published, port.protocol)) {
             Some(holder) => {
-                lacks.push(format!("port {}/{} is published by service {holder}", port.published, port.protocol.word()));
+                lacks.push(format!("port {}/{} is already published by service {holder}", port.published, port.protocol.word()));
                 None
             }
             None => self.note(service, *port),
         }
     }
 
-    /// The port that was chosen for the same port of the containers, unless the service now asks for it by number.
+    /// Reuses the port assigned earlier to the same target port, unless the service now requests
+    /// that number explicitly.
     fn kept(&mut self, service: &Service, port: &PublishedPort) -> Option<PublishedPort> {
         let is_for =
             |has: &&PublishedPort| (has.target, has.protocol) == (port.target, port.protocol) && AUTOMATIC.contains(&has.published);
@@ -60,13 +64,14 @@ impl Ports {
     fn chosen(&mut self, draft: &Draft<'_>, service: &Service, port: &PublishedPort, lacks: &mut Vec<String>) -> Option<PublishedPort> {
         let Some(published) = self.free(draft, service.id, port.protocol) else {
             let (first, last) = (AUTOMATIC.start(), AUTOMATIC.end());
-            lacks.push(format!("no port from {first} to {last} is free for port {}/{}", port.target, port.protocol.word()));
+            lacks.push(format!("no free port between {first} and {last} to publish port {}/{}", port.target, port.protocol.word()));
             return None;
         };
         self.note(service, PublishedPort { published, ..*port })
     }
 
-    /// Who else has a port, or gets it in this pass.
+    /// Returns the name of another service that has the port, or the service that got it in this
+    /// pass.
     fn holder(&self, draft: &Draft<'_>, own: ServiceId, (number, protocol): Port) -> Option<String> {
         let holder = draft.view.service_publishing(number, protocol).filter(|holder| holder.id != own && !bug!(PortTwice));
         holder.map(|holder| holder.spec.name.clone()).or_else(|| self.given.get(&(number, protocol)).cloned())

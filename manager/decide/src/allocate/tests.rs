@@ -1,4 +1,4 @@
-//! Tests of giving: numbers, addresses, ports and blocks, on the simulated cluster.
+//! Tests of allocating node numbers, addresses, ports and blocks on the simulated cluster.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ fn errors(bed: &Testbed, service: ServiceId) -> BTreeSet<String> {
     bed.wanted(service).iter().filter_map(|task| task.status.error.clone()).collect()
 }
 
-/// Each of the tasks that are placed has addresses that nobody else has.
+/// Returns the addresses of the service's tasks and asserts that they are unique.
 fn addresses(bed: &Testbed, service: ServiceId) -> BTreeSet<std::net::Ipv4Addr> {
     let tasks = bed.wanted(service);
     let all: Vec<_> = tasks.iter().flat_map(|task| task.addresses.iter().map(|has| has.address)).collect();
@@ -85,8 +85,8 @@ fn a_port_belongs_to_one_service_and_goes_to_the_next_when_it_is_free() {
     bed.settle();
     assert_eq!(ports(&bed, web), [80, 80]);
     let given = endpoint(&bed, api);
-    assert_eq!((ports(&bed, api), given.error.as_deref()), (vec![8080], Some("port 80/tcp is published by service web")));
-    assert_eq!((given.vips.len(), bed.running(api).len()), (1, 1), "the rest is given all the same");
+    assert_eq!((ports(&bed, api), given.error.as_deref()), (vec![8080], Some("port 80/tcp is already published by service web")));
+    assert_eq!((given.vips.len(), bed.running(api).len()), (1, 1), "the other allocations still succeed");
     assert!(bed.pass().changes.is_empty());
     bed.update(web, |spec| spec.ports.clear());
     bed.settle();
@@ -113,7 +113,7 @@ fn a_chosen_port_is_kept_and_is_nobody_elses() {
     let many = bed.create(3, many);
     bed.settle();
     assert_eq!(ports(&bed, many).len(), 2_768 - 5);
-    assert!(endpoint(&bed, many).error.unwrap().starts_with("no port from 30000 to 32767 is free for port 2764/tcp; "));
+    assert!(endpoint(&bed, many).error.unwrap().starts_with("no free port between 30000 and 32767 to publish port 2764/tcp; "));
 }
 
 #[test]
@@ -133,9 +133,9 @@ fn where_a_node_gets_no_block_another_takes_the_task() {
     let net = bed.create_network(1, "10.1.0.0/29");
     let web = bed.create(1, on("web", 7, &[net]));
     bed.settle();
-    assert_eq!(bed.running(web).into_iter().collect::<Vec<_>>(), [(1, 4), (2, 2)], "the services have one block of four");
-    let reason = "network net-1 (10.1.0.0/29) has no free address: all of its 4 blocks of 2 are in use";
-    let expected = format!("no suitable node: node-1 gets no address: {reason}; node-2 gets no address: {reason}");
+    assert_eq!(bed.running(web).into_iter().collect::<Vec<_>>(), [(1, 4), (2, 2)], "service VIPs use one of the four blocks");
+    let reason = "network net-1 (10.1.0.0/29) has no free address: all 4 blocks of 2 addresses are in use";
+    let expected = format!("no suitable node: node-1 cannot get an address: {reason}; node-2 cannot get an address: {reason}");
     assert_eq!(errors(&bed, web), BTreeSet::from([expected]));
     let other = bed.create(2, on("other", 0, &[net]));
     let third = bed.create(3, on("third", 0, &[net]));
@@ -157,7 +157,7 @@ fn a_task_that_waits_for_an_address_gets_one_that_is_given_back() {
     let agent = bed.create(2, agent);
     bed.settle();
     let told = errors(&bed, agent);
-    assert!(told.first().unwrap().starts_with("its node node-1 gets no address: network net-1 (10.1.0.0/29)"), "{told:?}");
+    assert!(told.first().unwrap().starts_with("its node node-1 cannot get an address: network net-1 (10.1.0.0/29)"), "{told:?}");
     bed.update(first, |spec| spec.mode = ServiceMode::Replicated { replicas: 5 });
     bed.settle();
     assert_eq!(bed.running(agent).len(), 1);
@@ -177,7 +177,7 @@ fn a_block_goes_to_who_needs_it_and_those_of_removed_nodes_are_free_again() {
     bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: 4 });
     bed.settle();
     assert_eq!(bed.running(web).into_iter().collect::<Vec<_>>(), [(2, 2), (3, 1), (4, 1)]);
-    assert!(!blocks(&bed).contains(&BlockOwner::Node(node_id(1))), "node 4 has it");
+    assert!(!blocks(&bed).contains(&BlockOwner::Node(node_id(1))), "the block moved to node 4");
     bed.set_node(3, NodeState::Down);
     bed.remove(ObjectKey::Node(node_id(3)));
     bed.settle();
@@ -196,11 +196,11 @@ fn what_lives_on_a_node_that_is_cut_off_keeps_its_address_until_the_node_says_th
     bed.remove(ObjectKey::Service(web));
     bed.settle();
     let left: Vec<_> = bed.view().tasks_of_service(web).map(|task| task.id).collect();
-    assert_eq!(left, [lives.id], "the node has not said that it stopped it");
+    assert_eq!(left, [lives.id], "the node has not reported the task as stopped");
     let other = bed.create(2, ServiceSpec { mode: ServiceMode::Global, ..on("other", 0, &[net]) });
     bed.settle();
     assert_eq!(bed.view().address_holder(lives.addresses[0].address), Some(Holder::Task(lives.id)));
-    assert_eq!(bed.running(other).len(), 2, "the blocks are four: of two nodes, of the services, and of the node that is cut off");
+    assert_eq!(bed.running(other).len(), 2, "the four blocks belong to two nodes, the services and the unreachable node");
 
     bed.set_node(1, NodeState::Ready);
     bed.settle();
@@ -232,7 +232,8 @@ fn a_network_that_is_gone_is_named() {
     bed.update_node(1, |node| node.availability = Availability::Pause);
     let web = bed.create(1, on("web", 1, &[net]));
     bed.settle();
-    // The task waits; its service leaves the network and takes no new task, since no place is free for one.
+    // The task is pending. Its service leaves the network, and gets no new task because no slot is
+    // free.
     let waiting = bed.wanted(web)[0].clone();
     bed.update(web, |spec| spec.task.networks.clear());
     let endpoint = ServiceStep::Endpoint(Endpoint::default());
@@ -242,10 +243,10 @@ fn a_network_that_is_gone_is_named() {
     let mut draft = crate::draft::Draft::new(&view, bed.now.plus(std::time::Duration::from_secs(9)), 0, &dirty);
     crate::schedule::step(&mut draft);
     let told = draft.service(web).unwrap().why_unplaced(&waiting).unwrap().reason.clone();
-    assert_eq!(told, format!("network {net} does not exist any more"));
+    assert_eq!(told, format!("network {net} no longer exists"));
     bed.update_node(1, |node| node.availability = Availability::Active);
     bed.settle();
-    assert_eq!(bed.running(web).len(), 1, "the update made a task without that network");
+    assert_eq!(bed.running(web).len(), 1, "the update created a task without that network");
 }
 
 #[test]
@@ -257,7 +258,7 @@ fn where_the_search_begins_depends_on_the_id() {
         taken[0].address
     };
     let different: BTreeSet<_> = (0..64).map(first).collect();
-    assert_eq!(different.len(), 64, "an address that is given back is not the next one to be given");
+    assert_eq!(different.len(), 64, "a freed address is not the next to be allocated");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Tests of assignments: what is sent.
+//! Tests of which assignments are sent to a node.
 
 use cluster_state::State;
 use cluster_types::{NodeState, Protocol, PublishMode, PublishedPort};

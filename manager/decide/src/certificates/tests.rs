@@ -1,4 +1,4 @@
-//! Weeks in the life of certificates.
+//! Tests of certificate ordering and renewal over weeks of simulated time.
 
 use cluster_types::certificate::{Order, Renewal};
 use cluster_types::{Author, Change, Content, Meta, NamedId, Object, ObjectKey, ServiceSpec};
@@ -70,7 +70,7 @@ fn an_order_outlasts_a_short_fault_and_not_a_long_one() {
     }
     certificate.order = Some(Order { placed: day(3), ..Order::default() });
     set_back(&mut certificate, &Issuer::default(), (Fault::Passing, ""), day(3));
-    assert!(certificate.order.is_some(), "what failed before it does not count");
+    assert!(certificate.order.is_some(), "failures before the order was placed do not count");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Tests of draining: who is waited for, and that nobody is waited for too long.
+//! Tests of connection draining: which nodes are waited for, and for how long at most.
 
 use proptest::prelude::*;
 
@@ -7,7 +7,7 @@ use crate::testbed::{Testbed, node_id, spec};
 
 const GRACE: Duration = Duration::from_secs(3);
 
-/// Three nodes with a task each, of which the one on node 1 is to stop.
+/// Creates three nodes with one task each, and marks the task on node 1 for shutdown.
 fn draining() -> (Testbed, TaskId) {
     let mut bed = Testbed::new(3);
     let web = bed.create(1, spec("web", 3));
@@ -35,8 +35,8 @@ fn a_task_is_held_until_every_node_knows() {
     applied.insert(node_id(3), Version(index - 1));
     assert_eq!(look(&applied, 1), (BTreeSet::from([task]), Some(bed.now.plus(GRACE))));
     applied.remove(&node_id(3));
-    assert_eq!(look(&applied, 1).0.len(), 1, "it never said anything");
-    assert_eq!(look(&applied, 2), (BTreeSet::new(), None), "its task goes on anyway");
+    assert_eq!(look(&applied, 1).0.len(), 1, "node 3 has not acknowledged any view");
+    assert_eq!(look(&applied, 2), (BTreeSet::new(), None), "the task on node 2 is not stopping");
 }
 
 #[test]
@@ -109,7 +109,7 @@ proptest! {
         let (held, look_again) = held(&view, node_id(1), &traffic(&applied), now, GRACE);
         prop_assert!(held.is_empty() || (!all_know && now < since.plus(GRACE)));
         prop_assert_eq!(look_again, (!held.is_empty()).then(|| since.plus(GRACE)));
-        // A clock that was far ahead holds nothing up.
+        // A timestamp from a clock that was far ahead does not hold the task.
         prop_assert!(held.is_empty() || since <= now.plus(GRACE));
         prop_assert_eq!(!held.is_empty(), !all_know && now < since.plus(GRACE) && since <= now.plus(GRACE));
     }

@@ -1,4 +1,4 @@
-//! Lost nodes: whose tasks are replaced and when, whose stay, and what becomes of what comes back.
+//! Tests of node loss: which tasks are replaced and when, and what happens when a node returns.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::testbed::{Testbed, node_id, service_id, spec};
 const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// Two tasks on two nodes, and one node to spare.
+/// Creates two tasks on two nodes, and one spare node.
 fn bed(policy: NodeLoss) -> Testbed {
     let mut bed = Testbed::new(3);
     bed.update_node(3, |node| node.availability = Availability::Pause);
@@ -24,7 +24,7 @@ fn bed(policy: NodeLoss) -> Testbed {
     bed
 }
 
-/// The nodes of the wanted tasks.
+/// Returns the nodes of the wanted tasks.
 fn nodes(bed: &Testbed) -> Vec<u128> {
     let mut nodes: Vec<u128> = bed.wanted(service_id(1)).iter().map(|task| task.node.unwrap().bits()).collect();
     nodes.sort_unstable();
@@ -120,7 +120,7 @@ fn nodes_that_are_lost_together_share_the_room_that_is_left() {
     bed.set_node(1, NodeState::Down);
     bed.set_node(2, NodeState::Down);
     bed.settle();
-    assert_eq!(nodes(&bed), [2, 3], "the second stays where it may come back");
+    assert_eq!(nodes(&bed), [2, 3], "the second task stays on its node, which may return");
 }
 
 #[test]
@@ -162,7 +162,8 @@ fn a_global_service_gets_a_task_on_a_node_that_joins_and_keeps_none_on_one_that_
 }
 
 proptest! {
-    /// Whatever happens to nodes and leaders, no task is given up before its time, and all are after it, if another node takes them.
+    /// For any sequence of node and leader changes, a task is never replaced before its delay, and
+    /// always after it if another node is available.
     #[test]
     fn no_task_is_given_up_too_early_or_too_late(
         after in 0_u64..100, acts in prop::collection::vec((1_u128..4, any::<bool>(), any::<bool>(), 1_u64..60), 1..30),

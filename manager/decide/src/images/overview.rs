@@ -1,4 +1,5 @@
-//! The cluster's images as people see them: by tag, with the hosts that keep them and the services that run them.
+//! Lists the cluster's images for users: each tag with the nodes that store it and the services
+//! that run it.
 
 use std::collections::BTreeMap;
 
@@ -7,20 +8,20 @@ use cluster_types::{Named, NamedKind, Node, NodeId, Service, copies, homes};
 
 use super::{Wanted, find, keepers, unused};
 
-/// One tag.
+/// A tag and its usage.
 #[derive(Debug)]
 pub struct Overview<'v> {
     /// The tag.
     pub tag: &'v Named,
-    /// The manifest that it means.
+    /// The manifest that the tag points to.
     pub manifest: &'v Named,
-    /// Who keeps that, or will when it has been copied.
+    /// The nodes that store the manifest, or will once it is replicated.
     pub nodes: Vec<&'v Node>,
-    /// Who runs it.
+    /// The services that run the image.
     pub services: Vec<&'v Service>,
 }
 
-/// All tags, by name.
+/// Returns all tags, sorted by name.
 pub fn overview(view: &View) -> impl Iterator<Item = Overview<'_>> {
     let keepers: Vec<NodeId> = keepers(view).map(|(node, _)| node).collect();
     let mut users: BTreeMap<&str, Vec<&Service>> = BTreeMap::new();

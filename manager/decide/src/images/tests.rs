@@ -1,4 +1,4 @@
-//! What a push changes, who may change what, and where content belongs.
+//! Tests of image pushes, tag ownership and blob placement.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ fn digest(content: u64) -> String {
     format!("sha256:{:064x}", u128::from(content).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835))
 }
 
-/// An image with one layer, whose digests follow from a number.
+/// Returns a single-layer image whose digests are derived from `number`.
 fn image(name: &str, number: u64) -> Publication {
     let (repository, tag) = name.split_once(':').unwrap();
     let blobs = vec![Blob { digest: digest(number + 1), size: 10 }];
@@ -20,7 +20,7 @@ fn image(name: &str, number: u64) -> Publication {
     Publication { repository: repository.to_owned(), tags: vec![tag.to_owned()], digest: digest(number), manifest }
 }
 
-/// A cluster of nodes with registries.
+/// Returns a cluster whose nodes all run a registry.
 fn cluster(nodes: u128) -> State {
     let mut state = State::new();
     let with_registry = |number| {
@@ -67,7 +67,7 @@ fn a_tag_means_the_newest_push_and_both_manifests_stay() {
     assert_eq!(tags(&view, "shop").count(), 0);
 }
 
-/// Failures H: a host that was taken over must not become the source of what others run.
+/// A compromised host must not be able to supply the images that other hosts run.
 #[test]
 fn a_node_changes_only_its_own_tags_and_answers_to_no_short_name() {
     let mut state = cluster(3);
@@ -125,7 +125,7 @@ fn a_prune_takes_what_nothing_names_runs_lists_or_speaks_of() {
     assert_eq!(names(&state, late), [""; 0]);
 }
 
-/// Whoever names an old manifest and whoever takes it away at the same moment cannot both have their way.
+/// If a manifest is tagged and deleted concurrently, only one of the two operations succeeds.
 #[test]
 fn a_tag_never_means_what_is_gone() {
     let mut state = cluster(3);
@@ -160,7 +160,8 @@ fn a_user_is_believed_about_what_an_image_needs_and_a_node_is_not() {
     assert_eq!(needs(&state), 1);
 }
 
-/// A host that was taken over must not have others delete what an image needs, nor can it keep an honest one from saying more.
+/// A compromised host must not be able to get an image's blobs deleted, or to stop an honest host
+/// from adding blobs.
 #[test]
 fn a_node_adds_to_what_an_image_needs_and_takes_nothing_away() {
     let mut state = cluster(3);
@@ -172,7 +173,7 @@ fn a_node_adds_to_what_an_image_needs_and_takes_nothing_away() {
         push(&mut state, asked, Word::Node(node_id(node))).unwrap();
         assert_eq!(needs(&state), expected);
     }
-    // A part that is known has the size that it has, and what a user has vouched for stays as it is.
+    // A known blob keeps its size, and a manifest that a user has verified does not change.
     let mut false_size = whole.clone();
     (false_size.tags, false_size.manifest.blobs[0].size) = (vec!["y".to_owned()], 99);
     push(&mut state, &false_size, Word::Node(node_id(3))).unwrap();
@@ -196,13 +197,13 @@ fn only_what_a_service_runs_is_taken_in_from_outside() {
     for other in [named(11, "shop.example/web"), named(10, "shop.example/other"), named(10, "other.example/web"), named(10, "web")] {
         assert!(!may(&state, &other), "{other}");
     }
-    // The list of platforms that the service names, and the image of one of them.
+    // Mirror the index that the service references. Its platform images may then be mirrored too.
     let manifest = Manifest { origin: Some("shop.example/web".to_owned()), ..image("x:1", 10).manifest };
     let list = Publication { repository: "shop.example/web".to_owned(), tags: Vec::new(), digest: digest(10), manifest };
     push(&mut state, &list, Word::User).unwrap();
     assert!(may(&state, &named(11, "shop.example/web")));
     assert!(!may(&state, &named(12, "shop.example/web")));
-    // It stays for others, and one node alone needs no second copy.
+    // The mirror is kept for other nodes, so a single-node cluster needs no second copy.
     let missing = |state: &State| review(&state.view(), node_id(1), &BTreeSet::new()).missing.len();
     assert_eq!(missing(&state), 1, "the index, but no platform that no node has pulled");
     let blobs = vec![Blob { digest: digest(12), size: 10 }];
@@ -214,7 +215,8 @@ fn only_what_a_service_runs_is_taken_in_from_outside() {
     assert_eq!(review(&alone.view(), node_id(1), &BTreeSet::new()), Review::default());
 }
 
-/// A host that was taken over may say of any image that it needs the same content with another size, and nobody could fetch that.
+/// A compromised host could list another image's blob with a wrong size, which would make the blob
+/// impossible to fetch.
 #[test]
 fn the_size_of_content_is_the_one_that_somebody_vouches_for() {
     let mut state = cluster(2);

@@ -1,28 +1,29 @@
-//! Which manifests can go: those that no tag means, no service runs or may go back to, and no other manifest that stays needs or speaks of.
+//! Finds unused manifests. A manifest is in use if a tag points to it, a service runs it or may
+//! roll back to it, a manifest in use lists it, or its subject is in use.
 
 use std::collections::BTreeSet;
 
 use cluster_state::View;
 use cluster_types::{Change, Named, NamedKind, ObjectKey, ServiceSpec, Timestamp};
 
-/// What came within an hour may be a part of a push that is under way.
+/// A manifest less than an hour old may be part of a push in progress.
 const GRACE_MS: u64 = 60 * 60 * 1000;
-/// Manifests that go at once.
+/// The maximum number of manifests removed by one call.
 const MOST: usize = 1_000;
 
-/// The digest that the image of a service is pinned to.
+/// Returns the digest that a service's image is pinned to.
 pub(super) fn pin(spec: &ServiceSpec) -> Option<&str> {
     spec.task.container.image.split_once('@').map(|(_, digest)| digest)
 }
 
-/// The changes that forget them, up to a thousand. Whoever wants more asks again.
+/// Returns the changes that remove up to 1,000 unused manifests. Call it again to remove more.
 #[must_use]
 pub fn prune(view: &View, now: Timestamp) -> Vec<Change> {
     let gone = unused(view, now).into_iter().take(MOST);
     gone.map(|manifest| Change::Remove { key: ObjectKey::Named(manifest.id), expect: Some(manifest.meta.version) }).collect()
 }
 
-/// The manifests that nothing needs.
+/// Returns the unused manifests.
 #[must_use]
 pub fn unused(view: &View, now: Timestamp) -> Vec<&Named> {
     let tags = view.named_of(NamedKind::Tag, "").filter_map(|tag| Some(tag.content.tag()?.digest.as_str()));
@@ -38,7 +39,7 @@ pub fn unused(view: &View, now: Timestamp) -> Vec<&Named> {
             None => {}
         }
     }
-    // What a needed manifest lists is needed, and so is what speaks of it.
+    // Keep every manifest that a needed manifest lists, and every manifest whose subject is needed.
     loop {
         let before = rest.len();
         rest.retain(|(digest, manifest)| {

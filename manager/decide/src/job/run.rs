@@ -1,8 +1,10 @@
-//! The runs of a job: when one begins, what is in its books, when it ends, and what is remembered of it.
+//! The life cycle of a job's runs: starting a run, recording its progress, ending it and keeping
+//! its history.
 //!
-//! A scheduled job does not run when it is made, and a change of its spec counts from the next run on, unless it was forced. A moment that
-//! nobody was there to see is made up for at once when a leader comes, however late; of several, once. The next moment is sought from the
-//! later of now and the one that was due, so that a clock that goes back repeats none.
+//! A scheduled job does not run on creation, and a spec change takes effect at the next run unless
+//! it is forced. Occurrences missed while there was no leader trigger one run as soon as a leader
+//! is elected, however late. The next occurrence is computed from the later of the current time and
+//! the due time, so a clock that goes backward repeats no run.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,10 +19,11 @@ use crate::cron::Clock;
 use crate::draft::Draft;
 use crate::slots::Place;
 
-/// What a run that was left out is called.
+/// The outcome of a skipped run. It is stored in the job status and compared later, so the text
+/// must not change.
 const LEFT_OUT: &str = "left out";
 
-/// The status after this pass.
+/// Returns the job status after this pass.
 pub(super) fn next(draft: &mut Draft<'_>, service: &Service, survey: &Survey) -> JobStatus {
     let mut status = service.job.clone().unwrap_or_default();
     if status.is_on() {
@@ -47,7 +50,8 @@ pub(super) fn next(draft: &mut Draft<'_>, service: &Service, survey: &Survey) ->
     status
 }
 
-/// Whether the spec asks for a run: the first one, or another for what changed. `before` is the spec that was judged last.
+/// Returns whether the spec requires a run, because it is the first or the task spec changed.
+/// `before` is the last spec that was evaluated.
 fn is_asked(service: &Service, before: Option<&Arc<ServiceSpec>>) -> bool {
     let task = &service.spec.task;
     match (&service.spec.schedule, before) {
@@ -59,7 +63,7 @@ fn is_asked(service: &Service, before: Option<&Arc<ServiceSpec>>) -> bool {
     }
 }
 
-/// Brings the books up to date, when it is time, and ends the run when nothing is left to do.
+/// Records finished slots when a batch is due, and ends the run when no work is left.
 fn settle(draft: &mut Draft<'_>, service: &Service, survey: &Survey, status: &mut JobStatus) {
     status.wanted = wanted(draft, service, survey);
     let is_over = match service.spec.mode {
@@ -80,7 +84,8 @@ fn settle(draft: &mut Draft<'_>, service: &Service, survey: &Survey, status: &mu
     }
 }
 
-/// Whether all slots have had their last task.
+/// Records finished slots in the status if a batch is due or the run is over. Returns whether all
+/// slots have finished.
 fn keep_books(survey: &Survey, status: &mut JobStatus, max_concurrent: u64, total: u64) -> bool {
     let ended: Vec<&Place> = survey.completed.union(&survey.failed).collect();
     let counted = ended.iter().filter(|place| place.slot <= total);
@@ -92,7 +97,8 @@ fn keep_books(survey: &Survey, status: &mut JobStatus, max_concurrent: u64, tota
     is_over
 }
 
-/// How many are to complete. Those that did are among them, and those that the run waits for, though their node may take no tasks any more.
+/// Returns the number of tasks that must complete. For a global job this includes completed and
+/// active tasks on nodes that no longer accept tasks.
 fn wanted(draft: &Draft<'_>, service: &Service, survey: &Survey) -> u64 {
     match service.spec.mode {
         ServiceMode::ReplicatedJob { total, .. } => total,
@@ -101,7 +107,8 @@ fn wanted(draft: &Draft<'_>, service: &Service, survey: &Survey) -> u64 {
     }
 }
 
-/// The nodes on which a job of all nodes is to complete. One that is merely cut off is waited for; one that is down, or takes none, is not.
+/// Returns the nodes on which a global job must complete. This includes disconnected nodes, but not
+/// nodes that are down, paused or drained.
 fn expected(draft: &Draft<'_>, service: &Service) -> BTreeSet<Place> {
     let there = |node: &&Arc<Node>| node.spec.availability == Availability::Active && node.status.state != NodeState::Down;
     let fits = |node: &&Arc<Node>| constraint::belongs(node, &service.spec.task.placement);
@@ -116,7 +123,7 @@ fn outcome(status: &JobStatus) -> &'static str {
     }
 }
 
-/// The next run; what went on before is remembered.
+/// Starts the next run and adds the previous run to the history.
 fn begin(draft: &mut Draft<'_>, service: &Service, survey: &Survey, mut status: JobStatus) -> JobStatus {
     if status.iteration > 0 {
         if status.is_on() {
@@ -133,7 +140,7 @@ fn begin(draft: &mut Draft<'_>, service: &Service, survey: &Survey, mut status: 
         remember(&mut status.runs, past);
     }
     let iteration = status.iteration.saturating_add(1);
-    draft.note(ObjectKey::Service(service.id), format!("run {iteration} begins"));
+    draft.note(ObjectKey::Service(service.id), format!("run {iteration} started"));
     JobStatus {
         iteration,
         started: draft.now,
@@ -145,9 +152,10 @@ fn begin(draft: &mut Draft<'_>, service: &Service, survey: &Survey, mut status: 
     }
 }
 
-/// Several in a row are one entry, from the first to the last: they must not push the real runs out of the history.
+/// Records a skipped run. Consecutive skipped runs share one entry, so that they do not push real
+/// runs out of the history.
 fn leave_out(draft: &mut Draft<'_>, service: &Service, status: &mut JobStatus, at: Timestamp) {
-    draft.note(ObjectKey::Service(service.id), format!("a run is left out: run {} goes on", status.iteration));
+    draft.note(ObjectKey::Service(service.id), format!("skipped a scheduled run: run {} is still in progress", status.iteration));
     match status.runs.last_mut().filter(|run| run.outcome == LEFT_OUT) {
         Some(last) => last.ended = at,
         None => {

@@ -1,4 +1,4 @@
-//! The places of one run of a job, as they are now.
+//! Classifies the slots of a job's run by their current state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,23 +10,24 @@ use crate::draft::Draft;
 use crate::slots::{Place, Slot};
 use crate::{restart, stopping};
 
-/// What is known of the places that are not in the books.
+/// The states of the slots that are not yet recorded in the job status.
 #[derive(Debug, Default)]
 pub(super) struct Survey {
-    /// Those whose task completed.
+    /// Slots whose task completed.
     pub(super) completed: BTreeSet<Place>,
-    /// Those whose task failed for good.
+    /// Slots whose task failed permanently.
     pub(super) failed: BTreeSet<Place>,
-    /// Those with a task that is to complete.
+    /// Slots with a task that has yet to complete.
     pub(super) busy: BTreeSet<Place>,
-    /// Those with a task that was told to stop and may still run.
+    /// Slots with a stopping task that may still be running.
     lingering: BTreeSet<Place>,
-    /// How often the last task of a place had failed.
+    /// The failure count of each slot's latest task.
     failures: BTreeMap<Place, u32>,
 }
 
 impl Survey {
-    /// After restart has had its turn: what ended and has no successor has failed for good.
+    /// Classifies the slots. Call this after the `restart` step, so that a failed task without a
+    /// replacement has failed permanently.
     pub(super) fn of(draft: &mut Draft<'_>, service: &Service, status: &JobStatus) -> Self {
         let mut survey = Self::default();
         let slots = draft.slots(service.id);
@@ -36,22 +37,22 @@ impl Survey {
         survey
     }
 
-    /// How many places have something that runs or is going to.
+    /// Returns the number of slots with a task that is running or about to run.
     pub(super) fn at_work(&self) -> u64 {
         count(self.busy.union(&self.lingering))
     }
 
-    /// Whether a place has had its last task.
+    /// Returns whether any slot has finished.
     pub(super) fn has_ended(&self) -> bool {
         !self.completed.is_empty() || !self.failed.is_empty()
     }
 
-    /// Whether a place needs no task: it has one, or had its last.
+    /// Returns whether a slot needs no new task, because it has one or has finished.
     pub(super) fn knows(&self, place: Place) -> bool {
         [&self.completed, &self.failed, &self.busy, &self.lingering].iter().any(|places| places.contains(&place))
     }
 
-    /// How many failures in a row a new task of a place inherits.
+    /// Returns the number of consecutive failures that a new task in this slot inherits.
     pub(super) fn failures(&self, place: Place) -> u32 {
         self.failures.get(&place).copied().unwrap_or(0)
     }
@@ -78,7 +79,8 @@ impl Survey {
     }
 }
 
-/// Whether a place could have another task. A node that is closed or away may be asked again when it is back.
+/// Returns whether a slot could get another task. A slot on an unavailable node may be retried when
+/// the node returns.
 fn is_open(draft: &Draft<'_>, service: &Service, place: Place) -> bool {
     let takes = |node: &Arc<Node>| node.takes_tasks() && constraint::belongs(node, &service.spec.task.placement);
     place.node.is_none_or(|node| draft.node(node).is_some_and(takes))

@@ -1,4 +1,4 @@
-//! Jobs on the simulated cluster: stories.
+//! Scenario tests of jobs on the simulated cluster.
 
 mod clock;
 mod mishaps;
@@ -26,12 +26,12 @@ fn status(bed: &Testbed) -> JobStatus {
     bed.view().service(service_id(1)).unwrap().job.clone().unwrap()
 }
 
-/// The wanted tasks that have not ended.
+/// Returns the wanted tasks that have not finished.
 fn live(bed: &Testbed) -> Vec<TaskId> {
     bed.wanted(service_id(1)).iter().filter(|task| !task.status.state.is_terminal()).map(|task| task.id).collect()
 }
 
-/// The slots that have such a task.
+/// Returns the slots of the wanted tasks that have not finished.
 fn slots(bed: &Testbed) -> Vec<u64> {
     let view = bed.view();
     let mut slots: Vec<u64> = live(bed).into_iter().map(|id| view.task(id).unwrap().slot).collect();
@@ -39,7 +39,7 @@ fn slots(bed: &Testbed) -> Vec<u64> {
     slots
 }
 
-/// Lets the cluster go on for a while without waiting for what is further away.
+/// Runs the cluster for `time`, ignoring later timers.
 fn run_for(bed: &mut Testbed, time: Duration) {
     let until = bed.now.plus(time);
     for _ in 0..100_000 {
@@ -56,10 +56,10 @@ fn run_for(bed: &mut Testbed, time: Duration) {
             }
         }
     }
-    panic!("it does not settle");
+    panic!("the cluster does not converge");
 }
 
-/// Every task that runs ends.
+/// Ends every running task with `state`.
 fn end_all(bed: &mut Testbed, state: TaskState) {
     let view = bed.view();
     for id in live(bed).into_iter().filter(|id| view.task(*id).unwrap().status.state == TaskState::Running) {
@@ -80,10 +80,10 @@ fn a_job_completes_each_slot_once_a_few_at_a_time() {
     let status = status(&bed);
     assert_eq!((live(&bed).len(), status.iteration, status.completed, status.wanted), (0, 1, 5, 5));
     assert!(status.ended.is_some());
-    assert_eq!(bed.wanted(service_id(1)).len(), 0, "what completed is history");
+    assert_eq!(bed.wanted(service_id(1)).len(), 0, "completed tasks are no longer wanted");
     assert_eq!(bed.view().tasks_of_service(service_id(1)).count(), 5);
     bed.dirty = Dirty::all();
-    assert!(bed.pass().changes.is_empty(), "a job that has ended makes no task");
+    assert!(bed.pass().changes.is_empty(), "a finished job creates no task");
 }
 
 #[test]
@@ -134,11 +134,11 @@ fn a_run_whose_tasks_fail_for_good_has_failed_and_the_next_one_counts_anew() {
     assert!(first.ended.is_some());
     assert_eq!((first.completed, first.wanted), (0, 3));
     let tasks = |bed: &Testbed, iteration| bed.view().tasks_of_service(id).filter(|task| task.iteration == iteration).count();
-    assert_eq!(tasks(&bed, 1), 6, "each slot had its attempt and one more");
+    assert_eq!(tasks(&bed, 1), 6, "each slot ran once and was retried once");
     bed.update(id, |spec| spec.task.force_update += 1);
     bed.settle();
     assert_eq!((status(&bed).iteration, tasks(&bed, 2)), (2, 6));
-    assert!(bed.view().tasks_of_service(id).filter(|task| task.iteration == 2).any(|task| task.failures == 0), "failures are a run's own");
+    assert!(bed.view().tasks_of_service(id).filter(|task| task.iteration == 2).any(|task| task.failures == 0), "each run counts its own failures");
     assert_eq!(status(&bed).runs[0].outcome, "failed");
 }
 
@@ -173,7 +173,7 @@ fn another_task_spec_begins_another_run_once_the_old_tasks_have_stopped() {
     assert_eq!((first.iteration, first.completed, first.wanted, first.outcome.as_str()), (1, 1, 4, "replaced"));
 }
 
-/// However long the old tasks have run: what is told to stop now is waited for from now on.
+/// The wait for a stopping task starts when it is told to stop, however long it has been running.
 #[test]
 fn runs_do_not_overlap_though_the_old_one_is_long_under_way() {
     for spec in [job(2, 4), on_all_nodes()] {
@@ -218,7 +218,8 @@ fn what_is_no_change_of_the_task_begins_no_run() {
     assert_eq!((status(&bed).iteration, live(&bed).len()), (1, 0));
 }
 
-/// A node that is paused gets no task of a run, but what it has is waited for: users see what the run is still to do.
+/// A paused node gets no new task, but its existing task is waited for and counts toward the run's
+/// total.
 #[test]
 fn a_task_on_a_paused_node_is_one_of_those_that_are_to_complete() {
     let mut bed = Testbed::new(2);
@@ -241,7 +242,7 @@ fn total_and_concurrency_can_change_while_it_runs() {
     run_for(&mut bed, SECOND);
     bed.update(id, |spec| spec.mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total: 2 });
     run_for(&mut bed, SECOND);
-    assert_eq!(slots(&bed), [1, 2], "those that run go on");
+    assert_eq!(slots(&bed), [1, 2], "running tasks continue");
     bed.update(id, |spec| spec.mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total: 4 });
     end_all(&mut bed, TaskState::Complete);
     run_for(&mut bed, SECOND);
@@ -249,7 +250,8 @@ fn total_and_concurrency_can_change_while_it_runs() {
     assert_eq!(status(&bed).iteration, 1);
 }
 
-/// However many completions leave a few records, and the books stay small.
+/// The number of task records and the size of the job status stay small, however many tasks
+/// complete.
 #[test]
 fn a_large_job_keeps_few_records() {
     let mut bed = Testbed::new(2);
@@ -261,7 +263,7 @@ fn a_large_job_keeps_few_records() {
         bed.agents();
         bed.advance(Duration::from_millis(10));
         let running: Vec<_> = bed.wanted(service_id(1)).into_iter().filter(|task| task.status.state == TaskState::Running).collect();
-        // Slot 2 never hurries.
+        // Slot 2 completes very late.
         for task in running.iter().filter(|task| task.slot != 2 || round > 1_000) {
             *completions.entry(task.slot).or_default() += 1;
             bed.end(task.id, TaskState::Complete);
@@ -275,7 +277,7 @@ fn a_large_job_keeps_few_records() {
     assert!(completions.len() == 600 && completions.values().all(|count| *count == 1));
     assert!(most <= 2 * limits::JOB_RECORDS + 10, "{most} records");
     let bytes: usize = bed.view().service(service_id(1)).map(|service| format!("{:?}", service.job).len()).unwrap();
-    assert!(bytes < 1_000, "the books take {bytes} bytes");
+    assert!(bytes < 1_000, "the job status takes {bytes} bytes");
 }
 
 fn status_of(bed: &Testbed) -> Option<JobStatus> {

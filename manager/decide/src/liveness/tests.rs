@@ -1,4 +1,4 @@
-//! Tests of liveness: single judgements by example, convergence over random histories.
+//! Tests of node liveness: examples of single decisions, and convergence over random histories.
 
 use cluster_state::State;
 use cluster_types::{DesiredState, Entry, EntryMode, ObjectKey, RequestId, TaskState};
@@ -14,7 +14,8 @@ fn presence(leader_since: u64, heard: impl IntoIterator<Item = (u64, u64)>) -> P
     Presence { leader_since: Timestamp(leader_since), sessions, grace: GRACE }
 }
 
-/// One node in a state since a time; what becomes of it and when to look again.
+/// Evaluates one node that has been in `state` since `since`. Returns its new state and the next
+/// wake-up time.
 fn one(state: NodeState, since: u64, presence: &Presence, now: u64) -> (Option<NodeState>, Option<u64>) {
     let mut cluster = State::new();
     add_node(&mut cluster, 1, state, since);
@@ -61,7 +62,7 @@ fn a_new_leader_gives_every_node_a_whole_grace() {
     assert_eq!(one(NodeState::Ready, 5_000, &presence(90_000, [(1, 89_000)]), 92_999), (None, Some(93_000)));
 }
 
-/// What becomes of a ready node without a session, and since when.
+/// Returns the new state of a ready node without a session, and the time from which it applies.
 fn without_session(since: u64, leader_since: u64, now: u64) -> Option<(NodeState, u64)> {
     let mut cluster = State::new();
     add_node(&mut cluster, 1, NodeState::Ready, since);
@@ -84,14 +85,14 @@ fn a_node_that_does_not_come_to_a_new_leader_is_disconnected_since_the_leader_be
 fn a_node_whose_session_broke_has_the_grace_from_when_it_was_last_heard() {
     assert_eq!(one(NodeState::Disconnected, 9_100, &presence(1_000, [(1, 9_000)]), 11_999), (None, Some(12_000)));
     assert_eq!(one(NodeState::Disconnected, 9_100, &presence(1_000, [(1, 9_000)]), 12_000), (Some(NodeState::Down), None));
-    // Where the entry was dropped with the session, from when it broke.
+    // If the entry was dropped with the session, the grace period runs from the disconnect.
     assert_eq!(one(NodeState::Disconnected, 9_100, &presence(1_000, []), 12_000), (None, Some(12_100)));
 }
 
 #[test]
 fn a_ready_node_whose_session_is_just_gone_has_the_grace_before_it() {
     assert_eq!(without_session(5_000, 1_000, 60_000), Some((NodeState::Disconnected, 60_000)));
-    assert_eq!(without_session(500, 1_000, 60_000), Some((NodeState::Disconnected, 60_000)), "it was ready before this leader led");
+    assert_eq!(without_session(500, 1_000, 60_000), Some((NodeState::Disconnected, 60_000)), "the node was ready before this leader was elected");
 }
 
 #[test]
@@ -141,7 +142,8 @@ fn any_node() -> impl Strategy<Value = (NodeState, u64, Option<u64>)> {
 }
 
 proptest! {
-    /// From any state: a node that was heard within the grace is never called down, a silent one is down in the end, and each step is taken once.
+    /// From any state, a node with a recent heartbeat is never marked down, a silent node
+    /// eventually is, and no change is made twice.
     #[test]
     fn silence_alone_takes_a_node_down(nodes in prop::collection::vec(any_node(), 0..6), leader_since in 0..20_000_u64, start in 0..30_000_u64) {
         let mut state = State::new();
@@ -153,7 +155,7 @@ proptest! {
         let presence = presence(leader_since.min(start), heard);
         let mut now = Timestamp(start);
         for round in 0.. {
-            prop_assert!(round < 40, "it never settles");
+            prop_assert!(round < 40, "the node states never converge");
             let (changes, wake_at) = liveness(&state.view(), &presence, now);
             for change in &changes {
                 let Change::Node(id, NodeStep::Status(status)) = change else { panic!("{change:?}") };

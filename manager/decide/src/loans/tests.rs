@@ -1,4 +1,4 @@
-//! Tests of lending, with the passes and the views around it.
+//! Tests of address block leases, including their effect on passes and network views.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::testbed::{Testbed, attachment, default_network, network_id, node_id, 
 
 const NET: u128 = 7;
 
-/// Nodes, and the attachable network `open`.
+/// Creates a cluster with the attachable network `open`.
 fn bed(nodes: u128, subnet: &str) -> Testbed {
     let mut bed = Testbed::new(nodes);
     let spec = NetworkSpec { name: "open".to_owned(), attachable: true, ..NetworkSpec::default() };
@@ -40,7 +40,7 @@ fn loans(bed: &Testbed) -> Vec<u64> {
     bed.view().network(net()).unwrap().loans().map(|(.., loan)| loan).collect()
 }
 
-/// Why apply refuses a change.
+/// Applies a change and returns the reason why it was rejected.
 fn refusal(bed: &mut Testbed, change: Change) -> String {
     let index = bed.state.index().0 + 1;
     let entry = Entry { request: RequestId::from_bits(index.into()), at: bed.now, mode: EntryMode::Each, changes: vec![change] };
@@ -58,13 +58,13 @@ fn a_node_borrows_a_few_blocks_of_an_attachable_network_and_each_once() {
     assert_eq!((loans(&bed), bed.view().format()), (vec![1, 2, 3, 4], Format::LOANS));
     assert!(borrow(&mut bed, 1, 5).unwrap_err().to_string().contains("at most 64"));
     let fifth = NetworkStep::Claim(9, BlockOwner::Lent { node: node_id(1), loan: 5 });
-    assert!(refusal(&mut bed, Change::Network(net(), fifth)).contains("no more than 4"), "two requests at once get no more");
-    assert_eq!(take_back(&bed.view(), node_id(2), &[1, 2]), [], "they are another's");
+    assert!(refusal(&mut bed, Change::Network(net(), fifth)).contains("no more than 4"), "concurrent requests cannot exceed the limit");
+    assert_eq!(take_back(&bed.view(), node_id(2), &[1, 2]), [], "the leases belong to another node");
     let late = take_back(&bed.view(), node_id(1), &[1]);
     bed.apply(late.clone());
     borrow(&mut bed, 1, 6).unwrap();
     bed.apply(late);
-    assert_eq!(loans(&bed), [6, 2, 3, 4], "the same block is another loan");
+    assert_eq!(loans(&bed), [6, 2, 3, 4], "the same block now belongs to another lease");
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn a_lent_block_is_nobody_elses_until_its_node_is_gone() {
     borrow(&mut bed, 2, 1).unwrap();
     let web = bed.create(1, web(8));
     bed.settle();
-    assert_eq!((bed.running(web).values().sum::<usize>(), bed.state.check()), (4, Vec::new()), "of four blocks one has the VIP");
+    assert_eq!((bed.running(web).values().sum::<usize>(), bed.state.check()), (4, Vec::new()), "one of the four blocks holds the VIP");
     assert!(refusal(&mut bed, Change::Network(net(), NetworkStep::Release(0))).contains("is lent"));
     bed.remove(ObjectKey::Service(web));
     bed.settle();
@@ -93,7 +93,7 @@ fn a_borrower_sees_the_network_and_its_services_and_is_routed_to() {
     assert!(told(&bed, from));
     let before = bed.events.len();
     bed.create(1, web(0));
-    assert!(told(&bed, before), "it hears of a new service");
+    assert!(told(&bed, before), "the node is notified of a new service");
     bed.settle();
     let view = bed.view();
     fabric.follow(&view, &bed.events[from..]);

@@ -1,4 +1,5 @@
-//! Tests of the membership: over random groups, that no step costs the quorum and that the wish comes true.
+//! Tests of Raft membership changes: for random groups, no change loses the quorum and the desired
+//! roles are reached.
 
 use cluster_state::State;
 use proptest::prelude::*;
@@ -6,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::samples::{add_manager, node_id};
 
-/// What the wish is for one node, and where it is.
+/// The desired and actual membership of one node.
 #[derive(Debug, Clone)]
 struct Member {
     wanted: bool,
@@ -40,7 +41,7 @@ fn has_quorum(group: &Group) -> bool {
     group.voters.iter().filter(|raft_id| group.hears(**raft_id)).count() > group.voters.len() / 2
 }
 
-/// Carries a step out. A learner that answers has the log at once.
+/// Performs a change. Learners catch up immediately.
 fn take(group: &mut Group, step: Step) {
     match step {
         Step::AddLearner { raft_id, .. } => drop(group.learners.insert(raft_id)),
@@ -67,7 +68,7 @@ fn managers(state: &State) -> BTreeSet<u64> {
 
 proptest! {
     #[test]
-    fn no_step_costs_the_quorum_and_the_wish_comes_true(members in any_members(), leader: prop::sample::Index) {
+    fn no_step_loses_the_quorum_and_the_desired_roles_are_reached(members in any_members(), leader: prop::sample::Index) {
         let (state, mut group) = setting(&members);
         prop_assume!(!group.voters.is_empty());
         group.own = *leader.get(&group.voters.iter().copied().collect::<Vec<_>>());
@@ -75,7 +76,7 @@ proptest! {
         prop_assume!(has_quorum(&group));
         group.caught_up = group.learners.clone();
         for round in 0.. {
-            prop_assert!(round < 40, "it never ends: {:?}", group);
+            prop_assert!(round < 40, "the group never converges: {:?}", group);
             let Some(step) = next(&state.view(), &group) else { break };
             take(&mut group, step);
             prop_assert!(has_quorum(&group), "{:?} leaves {:?}", step, group);
@@ -108,7 +109,7 @@ fn a_new_manager_learns_before_it_votes() {
     assert_eq!(next(&state.view(), &group), Some(Step::AddLearner { node: node_id(2), raft_id: 2 }));
     group.learners.insert(2);
     group.reachable.insert(2);
-    assert_eq!(next(&state.view(), &group), None, "it has not the log yet");
+    assert_eq!(next(&state.view(), &group), None, "the learner has not caught up yet");
     group.caught_up.insert(2);
     assert_eq!(next(&state.view(), &group), Some(Step::Promote { raft_id: 2 }));
 }
@@ -124,7 +125,7 @@ fn a_leader_that_is_not_wanted_hands_over_before_anything_else() {
     group.own = 2;
     assert_eq!(next(&state.view(), &group), Some(Step::Remove { raft_id: 1 }));
     group = Group { own: 1, voters: [1, 2].into(), reachable: [1].into(), ..group };
-    assert_eq!(next(&state.view(), &group), None, "nobody answers that could lead");
+    assert_eq!(next(&state.view(), &group), None, "no reachable voter could take over");
 }
 
 #[test]
@@ -132,7 +133,7 @@ fn refusals_say_what_to_do() {
     let mut state = State::new();
     add_manager(&mut state, 1, Role::Manager, Some(1));
     let refusal = can_remove_manager(&state.view(), node_id(1), &[1].into()).unwrap_err();
-    assert_eq!(refusal.to_string(), "it is the last manager: promote another node first");
+    assert_eq!(refusal.to_string(), "the node is the last manager: promote another node first");
     add_manager(&mut state, 2, Role::Manager, Some(2));
     add_manager(&mut state, 3, Role::Manager, Some(3));
     let refusal = can_remove_manager(&state.view(), node_id(1), &[1, 2].into()).unwrap_err();

@@ -1,22 +1,23 @@
-//! How far the drain of a node is, for people who wait for it. Read by the control service; it decides nothing.
+//! Reports the progress of a node drain to users who wait for it. Read by the control service;
+//! makes no decisions.
 
 use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::{NodeId, Task, TaskState};
 
-/// How far a drain is. It is over when nothing is left.
+/// The progress of a drain, which is complete when no tasks are left.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct DrainProgress {
-    /// Tasks that the node still has.
+    /// The number of tasks still on the node.
     pub left: usize,
-    /// How many of those stop, or have a replacement on its way.
+    /// The number of those tasks that are stopping or whose replacement is starting.
     pub moving: usize,
-    /// Those whose replacement comes to nothing for now: the task's name, and why.
+    /// The tasks that cannot currently be replaced, each with its name and the reason.
     pub cannot_move: Vec<(String, String)>,
 }
 
-/// Looks at the tasks that a node has.
+/// Returns the progress of a node's drain.
 #[must_use]
 pub fn drain_progress(view: &View, node: NodeId) -> DrainProgress {
     let mut progress = DrainProgress::default();
@@ -38,7 +39,8 @@ fn is_replacement(task: &Task, other: &Arc<Task>) -> bool {
     task.slot > 0 && other.id != task.id && other.node != task.node && other.is_wanted() && !other.status.state.is_terminal()
 }
 
-/// Why no replacement comes: no room, or the last one failed.
+/// Returns why a task has no working replacement: it cannot be scheduled, or the last attempt
+/// failed.
 fn obstacle(view: &View, task: &Task, replacement: Option<&Arc<Task>>) -> Option<String> {
     if let Some(reason) = replacement.and_then(|replacement| replacement.why_unplaced()) {
         return Some(reason.to_owned());

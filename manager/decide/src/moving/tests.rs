@@ -1,4 +1,5 @@
-//! Drains on the simulated cluster. What a rebalance moves obeys the same rule; which tasks those are is tested there.
+//! Tests of node drains on the simulated cluster. Rebalancing uses the same migration logic; its
+//! choice of tasks is tested in `rebalance`.
 
 mod limits;
 
@@ -26,7 +27,7 @@ fn serving(bed: &Testbed, service: ServiceId) -> usize {
     bed.wanted(service).iter().filter(|task| task.status.is_serving()).count()
 }
 
-/// Slots with two tasks that live.
+/// Returns the number of slots with two live tasks.
 fn in_move(bed: &Testbed, service: ServiceId) -> usize {
     let mut slots: Vec<u64> = bed.wanted(service).iter().filter(|task| !task.status.state.is_terminal()).map(|task| task.slot).collect();
     slots.sort_unstable();
@@ -51,14 +52,14 @@ fn state_of(bed: &Testbed, task: TaskId) -> (DesiredState, TaskState) {
     (task.desired, task.status.state)
 }
 
-/// The tasks of slot 1 that are wanted: the old one, then its replacement.
+/// Returns the wanted tasks of slot 1: the old task, then its replacement.
 fn pair(bed: &Testbed, service: ServiceId) -> Vec<Arc<Task>> {
     let mut tasks: Vec<_> = bed.wanted(service).into_iter().filter(|task| task.slot == 1).collect();
     tasks.sort_by_key(|task| (task.meta.created, task.id));
     tasks
 }
 
-/// The replacement of slot 1 runs, with that readiness.
+/// Reports a task as running, with the given readiness.
 fn report(bed: &mut Testbed, task: &Task, ready: bool) {
     let state = if ready { HealthState::Healthy } else { HealthState::Starting };
     let health = Some(TaskHealth { state, ready, output: String::new() });
@@ -133,7 +134,7 @@ fn a_task_without_room_elsewhere_stays_and_is_named_until_there_is_room() {
     drain(&mut bed, 1);
     bed.settle();
     assert_eq!(serving(&bed, web), 2);
-    let reason = "no suitable node: node-1 is drained; node-2 has 1 tasks of the service, the most allowed per node".to_owned();
+    let reason = "no suitable node: node-1 is drained; node-2 has reached the max replicas per node (1)".to_owned();
     let slot = bed.wanted(web).iter().find(|task| task.node == Some(node_id(1))).unwrap().slot;
     assert_eq!(progress(&bed, 1), DrainProgress { left: 1, moving: 0, cannot_move: vec![(format!("web.{slot}"), reason)] });
     bed.apply(vec![Change::Create(Object::Node(Arc::new(node(3))))]);
@@ -284,7 +285,8 @@ fn a_paused_update_does_not_go_on_by_a_drain() {
     assert_eq!(image_of(&bed, task), "web:1");
 }
 
-/// The task is of an older spec than its replacement, though of the same template, so no update stops either.
+/// The old task and its replacement have different spec versions but the same task template, so no
+/// update stops either of them.
 #[test]
 fn a_replacement_of_a_newer_spec_is_taken_back_too_when_its_move_has_no_cause_any_more() {
     for constraint in [None, Some("node.hostname!=node-9")] {
@@ -298,7 +300,7 @@ fn a_replacement_of_a_newer_spec_is_taken_back_too_when_its_move_has_no_cause_an
         bed.settle();
         drain(&mut bed, 2);
         bed.settle();
-        assert_eq!(bed.wanted(web).len(), 3, "the replacement finds no room");
+        assert_eq!(bed.wanted(web).len(), 3, "the replacement cannot be scheduled");
         bed.update_node(2, |node| node.availability = Availability::Pause);
         bed.settle();
         assert_eq!((bed.wanted(web).len(), serving(&bed, web)), (2, 2));

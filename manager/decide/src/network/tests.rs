@@ -1,4 +1,4 @@
-//! Tests of choosing subnets.
+//! Tests of subnet selection.
 
 use cluster_types::{NetworkPool, Subnet};
 use proptest::prelude::*;
@@ -42,7 +42,7 @@ fn the_pool_gives_parts_until_it_has_no_more() {
         given.push(subnet.to_string());
         bed.create_network(given.len() as u128, &subnet.to_string());
     }
-    assert_eq!(given.len(), 14, "sixteen without those of the nodes and of the default network: {given:?}");
+    assert_eq!(given.len(), 14, "sixteen, minus the subnets of the nodes and the default network: {given:?}");
     assert_eq!((given[0].as_str(), given[13].as_str()), ("10.0.2.0/24", "10.0.15.0/24"));
     let problem = subnet(&bed.view(), &NetworkSpec::default()).unwrap_err().to_string();
     assert!(problem.contains("10.0.0.0/20") && problem.contains("/24"), "{problem}");
@@ -62,7 +62,7 @@ fn usage_counts_tasks_and_services() {
 
 proptest! {
     #[test]
-    fn what_is_chosen_meets_nothing(others in prop::collection::vec((any::<u32>(), 10..26_u8), 0..12), prefix in 12..24_u8) {
+    fn a_chosen_subnet_never_overlaps(others in prop::collection::vec((any::<u32>(), 10..26_u8), 0..12), prefix in 12..24_u8) {
         let pool = NetworkPool { network_prefix: prefix, ..NetworkPool::standard() };
         let mut bed = Testbed::with_pool(1, pool);
         for (number, (seed, prefix)) in (1..).zip(others) {

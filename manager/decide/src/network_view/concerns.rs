@@ -1,4 +1,5 @@
-//! Whose view an event can change: most events change none. It may name more nodes than it must, never fewer.
+//! Determines whose network views an event can change. Most events change none. The result may
+//! include unaffected nodes, but never omits an affected node.
 
 use std::collections::BTreeSet;
 
@@ -8,23 +9,23 @@ use cluster_types::{Event, EventKind, Network, NetworkId, Node, NodeId, Object, 
 use super::fabric::node_is_ready;
 use super::{is_attached, routing, takes_traffic};
 
-/// Nodes whose view may be another now.
+/// The nodes whose view may have changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Concerned {
-    /// These, or none.
+    /// The listed nodes, which may be none.
     Nodes(BTreeSet<NodeId>),
-    /// Every one.
+    /// All nodes.
     All,
 }
 
 impl Concerned {
-    /// Nobody.
+    /// Returns the empty set.
     #[must_use]
     pub fn nobody() -> Self {
         Self::Nodes(BTreeSet::new())
     }
 
-    /// Whether a node is among them.
+    /// Returns whether the set includes a node.
     #[must_use]
     pub fn includes(&self, node: NodeId) -> bool {
         match self {
@@ -34,7 +35,8 @@ impl Concerned {
     }
 }
 
-/// Whom one event concerns. Thousands of tasks may name one network, whose members are then looked up once.
+/// The nodes affected by one event. Thousands of tasks may share a network, whose members are then
+/// looked up only once.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Who {
     All,
@@ -42,7 +44,8 @@ enum Who {
     Members(NetworkId),
 }
 
-/// Whose view some events can change. `view` shows them, and perhaps later ones.
+/// Returns the nodes whose views the events can change. `view` must include the events, and may
+/// include later ones.
 #[must_use]
 pub fn concerns(events: &[Event], view: &View) -> Concerned {
     let mut nodes = BTreeSet::new();
@@ -71,7 +74,8 @@ fn of_event(event: &Event, view: &View) -> Vec<Who> {
     }
 }
 
-/// Every node knows the others; whether one is ready matters where its tasks get traffic.
+/// Every view lists all peers. A node's readiness matters only to the nodes that send traffic to
+/// its tasks.
 fn of_node(view: &View, before: Option<&Node>, after: Option<&Node>) -> Vec<Who> {
     let peer = |node: &Node| (node.number, node.description.data_address, routing::is_off(node));
     if before.map(peer) != after.map(peer) {
@@ -83,7 +87,8 @@ fn of_node(view: &View, before: Option<&Node>, after: Option<&Node>) -> Vec<Who>
     view.tasks_on_node(id).filter(|task| takes_traffic(task)).flat_map(|task| senders(view, task)).collect()
 }
 
-/// Every node knows which blocks the others have, and those in it the names there. Its own name and the subnet never change.
+/// Every view lists the peers' blocks, and a network's members also get its DNS names. A network's
+/// name and subnet never change.
 fn of_network(before: Option<&Network>, after: Option<&Network>) -> Vec<Who> {
     let of_nodes = |network: &Network| {
         let blocks = network.blocks.iter().filter(|(_, owner)| owner.node().is_some());
@@ -108,7 +113,7 @@ fn of_service(before: Option<&Service>, after: Option<&Service>) -> Vec<Who> {
     both().flat_map(|service| service.spec.task.network_ids()).map(Who::Members).collect()
 }
 
-/// Whether views show two versions of a service alike.
+/// Returns whether two versions of a service appear the same in views.
 fn looks_alike(before: &Service, after: &Service) -> bool {
     before.spec.endpoint == after.spec.endpoint
         && before.spec.task.network_ids().eq(after.spec.task.network_ids())
@@ -119,19 +124,20 @@ fn looks_alike(before: &Service, after: &Service) -> bool {
         && (after.spec.routes.is_empty() || stage(before) == stage(after))
 }
 
-/// What routers are told of revisions and canaries follows from this.
+/// Returns the fields that determine the revision and canary data sent to routers.
 fn stage(service: &Service) -> impl PartialEq + use<> {
     (service.spec_version, service.update.as_ref().map(|update| (update.state, update.promoted)))
 }
 
-/// Its own node when it begins or ends to need its networks; whoever sends it traffic when it begins or ends to take some.
+/// A task affects its own node when it attaches or detaches, and its senders when it starts or
+/// stops receiving traffic.
 fn of_task(view: &View, before: Option<&Task>, after: Option<&Task>) -> Vec<Who> {
     let changing = |is: fn(&Task) -> bool| before.into_iter().chain(after).filter(move |_| before.is_some_and(is) != after.is_some_and(is));
     let own = changing(is_attached).filter_map(|task| task.node).map(Who::Node);
     own.chain(changing(takes_traffic).flat_map(|task| senders(view, task))).collect()
 }
 
-/// The nodes that may send traffic to a task.
+/// Returns the nodes that may send traffic to a task.
 fn senders(view: &View, task: &Task) -> Vec<Who> {
     match view.service(task.service) {
         None => Vec::new(),
@@ -140,7 +146,7 @@ fn senders(view: &View, task: &Task) -> Vec<Who> {
     }
 }
 
-/// The nodes that have containers in a network: they have blocks of it.
+/// Returns the nodes that own blocks of a network, and so may have containers in it.
 fn members(view: &View, network: NetworkId) -> Vec<NodeId> {
     view.network(network).map(|network| network.blocks.values().filter_map(|owner| owner.node()).collect()).unwrap_or_default()
 }

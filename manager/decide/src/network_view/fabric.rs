@@ -1,4 +1,4 @@
-//! What the views of all nodes share, and the view of one node made of it.
+//! The state shared by all nodes' network views, and the construction of one node's view from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,21 +16,22 @@ use super::{is_attached, takes_traffic};
 
 type Borrowed = BTreeMap<NodeId, BTreeMap<NetworkId, NetworkView>>;
 
-/// What the views of all nodes share. Cheap to read from many sessions at once; one writer lets it follow the events.
+/// The state shared by all nodes' network views. Many sessions can read it cheaply at once, while a
+/// single writer applies events.
 #[derive(Debug, Clone, Default)]
 pub struct Fabric {
     peers: Peers,
     networks: BTreeMap<NetworkId, Arc<ViewItem>>,
-    /// The same as those nodes see them that have borrowed blocks.
+    /// The networks as seen by each node that has leased blocks in them.
     borrowed: Borrowed,
     services: BTreeMap<ServiceId, Arc<Prepared>>,
-    /// Those that the world reaches on every node.
+    /// The services that external clients can reach on every node.
     published: BTreeSet<ServiceId>,
     for_routers: ForRouters,
 }
 
 impl Fabric {
-    /// All of a state. Walks over all tasks.
+    /// Builds the fabric for a whole state. Scans all tasks.
     #[must_use]
     pub fn of(view: &View) -> Self {
         let mut fabric = Self { peers: Peers::of(view), borrowed: borrowed(view), for_routers: ForRouters::of(view), ..Self::default() };
@@ -39,7 +40,7 @@ impl Fabric {
         fabric
     }
 
-    /// What one node needs of it.
+    /// Builds only the part of the fabric that one node needs.
     pub(super) fn for_node(view: &View, node: NodeId) -> Self {
         let mut fabric = Self { peers: Peers::of(view), borrowed: borrowed(view), for_routers: ForRouters::of(view), ..Self::default() };
         view.services().filter(|service| service.faces_world()).for_each(|it| fabric.look_at_service(view, it.id));
@@ -50,8 +51,9 @@ impl Fabric {
         fabric
     }
 
-    /// Takes in what happened since it was made, or since it last followed. `view` shows at least these events; if it shows more, their
-    /// events must come next time. What did not change stays the same object.
+    /// Applies the events since the fabric was built or last updated. `view` must include these
+    /// events. If it includes later ones, they must be passed in the next call. Unchanged items
+    /// keep their identity.
     pub fn follow(&mut self, view: &View, events: &[Event]) {
         let mut services = BTreeSet::new();
         let mut blocks_moved = false;
@@ -85,7 +87,8 @@ impl Fabric {
         services.into_iter().for_each(|service| self.look_at_service(view, service));
     }
 
-    /// The view of a node. `view` is the one that the fabric last followed. Empty for a node that has no number yet.
+    /// Returns a node's network view, which is empty if the node has no overlay number yet. `view`
+    /// must be the one last applied to the fabric.
     #[must_use]
     pub fn wanted(&self, view: &View, node: NodeId) -> ViewItems {
         let (mut items, peers) = self.parts(view, node);
@@ -93,8 +96,9 @@ impl Fabric {
         items
     }
 
-    /// The same in two parts: all but the peers, and all nodes as peers, this one too. Those stay one object for all nodes until one changes, so
-    /// that most looks need not walk over them.
+    /// Returns a node's view in two parts: everything except the peers, and all peers, including
+    /// the node itself. All nodes share one peer map until a peer changes, so most comparisons can
+    /// skip it.
     #[must_use]
     pub fn parts(&self, view: &View, node: NodeId) -> (ViewItems, Arc<ViewItems>) {
         let Some(own) = own(view, node) else { return Default::default() };
@@ -112,13 +116,14 @@ impl Fabric {
         (items, self.peers.items())
     }
 
-    /// The certificates that a node serves, with their keys. They are no part of its view, which it writes to its disk.
+    /// Returns the certificates that a node serves, with their private keys. They are not part of
+    /// its view, because the node writes the view to disk.
     #[must_use]
     pub fn certificates(&self, node: &Node) -> Arc<Items<NodeValue>> {
         self.for_routers.certificates(node)
     }
 
-    /// The networks of the tasks on a node, and those of which it has borrowed blocks.
+    /// Returns the networks in which a node has tasks or leased blocks.
     fn local_networks(&self, view: &View, node: NodeId) -> BTreeSet<NetworkId> {
         let addresses = view.tasks_on_node(node).filter(|task| is_attached(task)).flat_map(|task| &task.addresses);
         addresses.map(|has| has.network).chain(self.borrowed_by(node).map(|network| network.id)).collect()
@@ -156,7 +161,8 @@ impl Fabric {
         }
     }
 
-    /// The services whose traffic goes elsewhere because of a node.
+    /// Updates a node's peer entry, and returns the services whose endpoints change because of the
+    /// node.
     fn follow_node(&mut self, view: &View, node: NodeId, event: &Event) -> BTreeSet<ServiceId> {
         self.peers.follow_node(view, node);
         let before = event.before.as_ref().is_some_and(is_ready);
@@ -172,7 +178,7 @@ fn own(view: &View, node: NodeId) -> Option<OwnView> {
     Some(OwnView { node, number: view.node(node)?.number?, pool })
 }
 
-/// A network as a node sees it that has borrowed nothing.
+/// Returns a network as seen by a node that has no leases in it.
 fn seen(network: &Network) -> NetworkView {
     let (name, internal) = (network.spec.name.clone(), network.spec.internal);
     NetworkView { id: network.id, name, subnet: network.subnet, internal, lent: Vec::new(), names: network.names.clone() }
@@ -197,7 +203,8 @@ fn is_ready(object: &Object) -> bool {
     object.node().is_some_and(node_is_ready)
 }
 
-/// Whether an event of a task changes that it takes traffic. Everything else that a view says of it never changes.
+/// Returns whether a task event starts or stops the task's traffic. Nothing else that a view
+/// contains about a task ever changes.
 fn traffic_moves(event: &Event) -> bool {
     let takes = |object: &Object| object.task().is_some_and(takes_traffic);
     event.before.as_ref().is_some_and(takes) != event.after().is_some_and(takes)

@@ -1,4 +1,4 @@
-//! The other nodes, as each node must know them: where they are and which blocks are theirs.
+//! The peer list of network views: each node's underlay address and address blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,7 +6,8 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::{Node, NodeId, PeerView, Subnet, ViewItem, ViewItems, ViewKey};
 
-/// All nodes that take part in the overlay. Any of them can be where traffic enters, so that one without blocks counts too.
+/// All nodes in the overlay. Nodes without blocks are included, because traffic can enter the
+/// cluster at any node.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Peers {
     nodes: Arc<ViewItems>,
@@ -24,7 +25,7 @@ impl Peers {
         Arc::clone(&self.nodes)
     }
 
-    /// A node came, went or changed.
+    /// Updates the entry of a node that was added, removed or changed.
     pub(super) fn follow_node(&mut self, view: &View, id: NodeId) {
         let (key, item) = (ViewKey::Peer(id), view.node(id).and_then(|node| self.peer(node)).map(ViewItem::Peer));
         if self.nodes.get(&key).map(|has| &**has) == item.as_ref() {
@@ -36,7 +37,7 @@ impl Peers {
         };
     }
 
-    /// Blocks were claimed or released, or networks removed.
+    /// Updates the entries after blocks were claimed or released, or networks were removed.
     pub(super) fn follow_blocks(&mut self, view: &View) {
         let before = std::mem::replace(&mut self.blocks, blocks(view));
         let owners: BTreeSet<NodeId> = before.keys().chain(self.blocks.keys()).copied().collect();

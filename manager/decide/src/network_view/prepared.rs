@@ -1,4 +1,4 @@
-//! A service as views show it: made once, handed to every node in the part that it needs.
+//! A service's entry in network views. It is built once, and each node gets the part that it needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,18 +12,18 @@ use super::fabric::node_is_ready;
 use super::takes_traffic;
 use crate::canary;
 
-/// A service in all of its networks.
+/// A service with its endpoints in all of its networks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Prepared {
     /// The service with all of its networks, as most nodes get it.
     whole: Arc<ViewItem>,
-    /// With its first network alone: for nodes that only let traffic in.
+    /// The service with only its first network, for nodes that only forward ingress traffic.
     first: Arc<ViewItem>,
-    /// Tasks that only their own node sends traffic to, because it is not ready and others are.
+    /// Endpoints that only their own node may use, because that node is not ready and others are.
     hidden: BTreeMap<NodeId, Vec<(NetworkId, EndpointView)>>,
 }
 
-/// A task that takes traffic, and whether others than its own node may send it some.
+/// A task that receives traffic, and whether other nodes may send to it.
 struct Candidate {
     node: NodeId,
     is_open: bool,
@@ -50,7 +50,8 @@ impl Prepared {
         Self { whole, first, hidden }
     }
 
-    /// The part that a node needs which has tasks in the networks `local`; none when it needs nothing of the service.
+    /// Returns the part needed by a node that has tasks in the networks `local`, or `None` if the
+    /// node does not need the service.
     pub(super) fn on(&self, node: NodeId, local: &BTreeSet<NetworkId>) -> Option<Arc<ViewItem>> {
         let ViewItem::Service(service) = &*self.whole else { return None };
         let is_published = !service.ports.is_empty() || service.routes.is_some();
@@ -82,7 +83,7 @@ fn routes(view: &View, service: &Service) -> Option<RoutesView> {
     (!list.is_empty()).then(|| RoutesView { list, is_stopped, canary: canary::share(view, service) })
 }
 
-/// The tasks of a service that take traffic, by network.
+/// Returns the service's tasks that receive traffic, by network.
 fn candidates(view: &View, service: &Service) -> BTreeMap<NetworkId, Vec<Candidate>> {
     let mut candidates: BTreeMap<NetworkId, Vec<Candidate>> = BTreeMap::new();
     for task in view.tasks_of_service(service.id).filter(|task| takes_traffic(task)) {
@@ -98,7 +99,7 @@ fn candidates(view: &View, service: &Service) -> BTreeMap<NetworkId, Vec<Candida
     candidates
 }
 
-/// The name that the container knows itself by.
+/// Returns the container's hostname.
 fn hostname(view: &View, service: &Service, task: &Task) -> String {
     let given = view.spec_of(task).and_then(|spec| spec.task.container.hostname.clone());
     given.unwrap_or_else(|| task.name(&service.spec.name))

@@ -1,4 +1,5 @@
-//! What routers need beside the services: what holds for all routes, the answers to challenges, and the certificates.
+//! The data that routers need besides services: global route settings, ACME challenge responses and
+//! certificates.
 
 use std::sync::Arc;
 
@@ -7,13 +8,15 @@ use cluster_types::{Content, Event, Format, Items, Node, NodeValue, Object, Rout
 
 use crate::{certificates, routes};
 
-/// The newest so many are answered: orders pile up while an authority fails, and the item must fit one message.
+/// Only this many of the newest challenges are served, because orders accumulate while an ACME
+/// server is failing and the item must fit in one message.
 const CHALLENGES: usize = 500;
 
-/// See the module. Made once for all nodes.
+/// The routing settings, challenge responses and certificates, built once for all nodes.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ForRouters {
-    /// None when there is nothing to say: a node of an earlier version could not read it.
+    /// `None` if everything has its default value, because nodes that run an older version cannot
+    /// read the item.
     item: Option<Arc<ViewItem>>,
     certificates: Arc<Items<NodeValue>>,
 }
@@ -46,7 +49,7 @@ pub(super) fn is_off(node: &Node) -> bool {
     !node.spec.routes() && node.knows(Format::ROUTES)
 }
 
-/// Whether an event changes any of it.
+/// Returns whether an event changes the router data.
 pub(super) fn is_changed_by(event: &Event) -> bool {
     let both = [event.before.as_ref(), event.after()];
     let [before, after] = both.map(|object| {

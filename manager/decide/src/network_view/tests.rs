@@ -1,5 +1,6 @@
-//! Tests of network views: single rules by example; and a watcher that looks at all views all through random lives of a cluster, where it
-//! plays the dispatcher: it lets one fabric follow, and sends differences only to nodes that an event concerns.
+//! Tests of network views: examples of single rules, and a watcher that checks all views throughout
+//! random cluster histories. The watcher acts as the dispatcher: it updates one fabric and sends
+//! differences only to affected nodes.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use cluster_types::*;
 use super::*;
 use crate::testbed::{Testbed, attachment, ingress_port, node_id, service_id, spec};
 
-/// The nodes and what they have been sent.
+/// The nodes and the views sent to them.
 pub(crate) struct Watcher {
     fabric: Fabric,
     views: BTreeMap<NodeId, ViewItems>,
@@ -23,7 +24,7 @@ impl Watcher {
         Self { fabric: Fabric::of(&view), views, seen: bed.events.len() }
     }
 
-    /// Follows what happened since the last look, and checks every view.
+    /// Applies the events since the last call and checks every view.
     pub(crate) fn look(&mut self, bed: &Testbed) {
         let view = bed.view();
         let events = &bed.events[self.seen..];
@@ -33,18 +34,18 @@ impl Watcher {
         self.views.retain(|node, _| view.node(*node).is_some());
         for node in view.nodes() {
             let new = wanted(&view, node.id);
-            assert_eq!(self.fabric.wanted(&view, node.id), new, "the fabric did not follow {events:?}");
+            assert_eq!(self.fabric.wanted(&view, node.id), new, "the fabric is out of date after {events:?}");
             let sent = self.views.entry(node.id).or_default();
             if concerned.includes(node.id) {
                 Delivery::between(sent, &new).apply(sent);
             }
-            assert_eq!(*sent, new, "node {} is concerned by one of {events:?}", node.id);
+            assert_eq!(*sent, new, "node {} is affected by one of {events:?}", node.id);
             check(&view, node, &new);
         }
     }
 }
 
-/// The rules, told the slow way.
+/// Checks a view against a naive implementation of the rules.
 fn check(view: &View, node: &Node, items: &ViewItems) {
     if node.number.is_none() {
         return assert!(items.is_empty());
@@ -79,7 +80,7 @@ fn addresses(network: &ServiceNetworkView) -> Vec<std::net::Ipv4Addr> {
     network.endpoints.iter().map(|endpoint| endpoint.address).collect()
 }
 
-/// The addresses that a node may send traffic to.
+/// Returns the addresses that a node may send traffic to.
 fn takers(view: &View, own: NodeId, service: ServiceId, network: NetworkId) -> Vec<std::net::Ipv4Addr> {
     let ready = |task: &Task| task.status.health.as_ref().is_none_or(|health| health.ready);
     let runs = |task: &Task| task.status.state == TaskState::Running && task.desired <= DesiredState::Running && ready(task);
@@ -127,7 +128,7 @@ fn a_node_knows_itself_the_others_and_what_is_local() {
     let service = service_on(&bed, 1, 1).unwrap();
     assert_eq!((service.networks[0].aliases.as_slice(), service.networks[0].vip.is_some()), (&["www".to_owned()][..], true));
     assert_eq!(endpoints(&bed, 1, 1), ["frontend"]);
-    assert_eq!(service_on(&bed, 2, 1), None, "nothing of the network is there");
+    assert_eq!(service_on(&bed, 2, 1), None, "node 2 has no task in the network");
     let ViewItem::Peer(peer) = &*wanted(&view, node_id(2))[&ViewKey::Peer(node_id(1))] else { panic!() };
     assert_eq!(peer.blocks.len(), 1);
 }
@@ -158,9 +159,9 @@ fn a_draining_task_takes_no_traffic_and_one_of_a_lost_node_only_when_there_is_no
     assert_eq!(endpoints(&bed, 1, 1).len(), 2);
     bed.set_node(2, NodeState::Disconnected);
     assert_eq!((endpoints(&bed, 1, 1).len(), endpoints(&bed, 3, 1).len()), (1, 1));
-    assert_eq!(endpoints(&bed, 2, 1).len(), 2, "its own task it can reach");
+    assert_eq!(endpoints(&bed, 2, 1).len(), 2, "the node can reach its own task");
     bed.set_node(3, NodeState::Disconnected);
-    assert_eq!(endpoints(&bed, 1, 1).len(), 2, "better one that may be lost than none");
+    assert_eq!(endpoints(&bed, 1, 1).len(), 2, "a possibly unreachable endpoint is better than none");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! News of a certificate: it came, it did not, it went.
+//! Certificate events: issued, failed and removed.
 
 use cluster_types::Certificate;
 

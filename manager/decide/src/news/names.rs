@@ -1,12 +1,13 @@
-//! The names that news are told with, for events have ids. They follow the events themselves: so every manager tells the same, whenever it gets
-//! to it, and the last tasks of a service that is gone still have its name.
+//! Maps the IDs in state changes to names for events. The map is updated from the changes
+//! themselves, so every manager uses the same names whenever it processes them, and the last tasks
+//! of a removed service still have its name.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_state::View;
 use cluster_types::{Event, EventKind, NodeId, Object, ObjectKey, ServiceId, Task};
 
-/// So many names outlive what had them.
+/// The number of names kept for removed objects.
 const GONE: usize = 1_000;
 
 /// The names of services and nodes.
@@ -14,12 +15,12 @@ const GONE: usize = 1_000;
 pub struct Names {
     services: BTreeMap<ServiceId, String>,
     nodes: BTreeMap<NodeId, String>,
-    /// Those that are no longer there, the last one last.
+    /// The removed objects, oldest first.
     gone: VecDeque<ObjectKey>,
 }
 
 impl Names {
-    /// As they are in a state.
+    /// Loads the names from a view.
     #[must_use]
     pub fn of(view: &View) -> Self {
         let services = view.services().map(|service| (service.id, service.spec.name.clone())).collect();
@@ -27,7 +28,7 @@ impl Names {
         Self { services, nodes, gone: VecDeque::new() }
     }
 
-    /// Takes note of an event.
+    /// Updates the names from a state change.
     pub fn follow(&mut self, event: &Event) {
         match &event.object {
             Object::Service(service) => {
@@ -55,7 +56,7 @@ impl Names {
         }
     }
 
-    /// A node as its users call it.
+    /// Returns a node's hostname, or its short ID if the name is unknown.
     pub(super) fn node(&self, id: NodeId) -> String {
         self.nodes.get(&id).cloned().unwrap_or_else(|| id.short())
     }
@@ -64,7 +65,7 @@ impl Names {
         self.services.get(&id).cloned().unwrap_or_else(|| id.short())
     }
 
-    /// `web.3`, or `web.m2` of a global service.
+    /// Returns a task's name: `web.3`, or `web.m2` for a global service.
     pub(super) fn task(&self, task: &Task) -> String {
         let service = self.service(task.service);
         match task.node.filter(|_| task.slot == 0) {

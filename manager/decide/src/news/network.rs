@@ -1,4 +1,4 @@
-//! News of a network: it comes, changes its labels, goes. Who gets which of its blocks is no news.
+//! Network events: creation, label changes and removal. Block allocation produces no events.
 
 use cluster_types::Network;
 
@@ -7,7 +7,7 @@ use super::Told;
 pub(super) fn tell(network: &Network, before: Option<&Network>, is_gone: bool) -> Option<Told> {
     match before {
         _ if is_gone => Some(Told::new("remove", "removed")),
-        None => Some(Told::new("create", format!("created with {}", network.subnet)).with("subnet", network.subnet)),
+        None => Some(Told::new("create", format!("created with subnet {}", network.subnet)).with("subnet", network.subnet)),
         Some(before) => (network.spec != before.spec).then(|| Told::new("update", "updated: labels")),
     }
 }

@@ -1,4 +1,5 @@
-//! News of a node: it joins, comes and goes, becomes a manager, is drained, runs another version, has trouble with its network.
+//! Node events: joining, removal, and changes of state, role, availability, version and network
+//! health.
 
 use cluster_types::{Node, NodeState, NodeStatus};
 
@@ -31,7 +32,7 @@ fn changed_presence(status: &NodeStatus, before: &NodeStatus) -> Option<Told> {
 fn changed_spec(node: &Node, before: &Node) -> Option<Told> {
     let (now, then) = (&node.spec, &before.spec);
     if now.role != then.role {
-        let words = format!("is to be a {}", now.role.word());
+        let words = format!("is becoming a {}", now.role.word());
         return Some(Told::new("update", words).with("role.old", then.role.word()).with("role.new", now.role.word()));
     }
     if now.availability != then.availability {
@@ -43,11 +44,11 @@ fn changed_spec(node: &Node, before: &Node) -> Option<Told> {
     (now.labels != then.labels).then(|| Told::new("update", "updated: labels"))
 }
 
-/// A seat that moved to another address is no news.
+/// Describes joining or leaving the Raft group. A change of address produces no event.
 fn changed_seat(node: &Node, before: &Node) -> Option<Told> {
     match (&node.manager, &before.manager) {
-        (Some(_), None) => Some(Told::new("update", "is a manager now")),
-        (None, Some(_)) => Some(Told::new("update", "is a manager no longer")),
+        (Some(_), None) => Some(Told::new("update", "is now a manager")),
+        (None, Some(_)) => Some(Told::new("update", "is no longer a manager")),
         (Some(_), Some(_)) | (None, None) => None,
     }
 }
@@ -55,13 +56,13 @@ fn changed_seat(node: &Node, before: &Node) -> Option<Told> {
 fn changed_version(node: &Node, before: &Node) -> Option<Told> {
     let (now, then) = (&node.description.version, &before.description.version);
     (now != then)
-        .then(|| Told::new("update", format!("runs version {now}, before {then}")).with("version.old", then).with("version.new", now))
+        .then(|| Told::new("update", format!("now runs version {now} (was {then})")).with("version.old", then).with("version.new", now))
 }
 
 fn changed_network(node: &Node, before: &Node) -> Option<Told> {
     match (&node.network.trouble, &before.network.trouble) {
-        (Some(trouble), None) => Some(Told::new("update", format!("has trouble with its network: {trouble}"))),
-        (None, Some(_)) => Some(Told::new("update", "has no trouble with its network any more")),
+        (Some(trouble), None) => Some(Told::new("update", format!("has a network error: {trouble}"))),
+        (None, Some(_)) => Some(Told::new("update", "recovered from its network error")),
         (Some(_), Some(_)) | (None, None) => None,
     }
 }

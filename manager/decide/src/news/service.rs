@@ -1,4 +1,5 @@
-//! News of a service: what users made of it and who did, how its updates and runs go, and what it does not get.
+//! Service events: spec changes and their authors, the progress of updates and job runs, and
+//! scheduling or allocation failures.
 
 use cluster_types::{Author, Service, ServiceMode, ServiceSpec, UpdateState};
 
@@ -41,7 +42,8 @@ fn changed_spec(service: &Service, before: &Service) -> Option<Told> {
     Some(by(told, author))
 }
 
-/// Images and numbers of tasks with their values, all else by name only: it may be long, or a secret.
+/// Summarizes a spec change. Shows values only for the image and the task count, because other
+/// values may be long or secret.
 fn differences(before: &ServiceSpec, now: &ServiceSpec) -> String {
     let (mut told, mode) = (Vec::new(), before.mode != now.mode);
     if mode {
@@ -56,10 +58,11 @@ fn differences(before: &ServiceSpec, now: &ServiceSpec) -> String {
             told.push(name);
         }
     }
-    if told.is_empty() { "the content of its image".to_owned() } else { told.join(", ") }
+    if told.is_empty() { "image digest".to_owned() } else { told.join(", ") }
 }
 
-/// That an update begins is said by the change that it brings.
+/// Describes a change of the update state. The start of an update is already covered by the spec
+/// change's event.
 fn changed_update(service: &Service, before: &Service) -> Option<Told> {
     let now = service.update.as_ref()?;
     let then = before.update.as_ref().map(|update| update.state);
@@ -67,7 +70,7 @@ fn changed_update(service: &Service, before: &Service) -> Option<Told> {
     if then == Some(now.state) || (now.state == UpdateState::Updating && !is_resumed) {
         return None;
     }
-    let word = if now.state.is_running() && is_resumed { "update goes on".to_owned() } else { state(now.state) };
+    let word = if now.state.is_running() && is_resumed { "update resumed".to_owned() } else { state(now.state) };
     let told = Told::new("update", format!("{word}{}", because(now.detail()))).with("updatestate.new", now.state.word());
     Some(match then {
         Some(then) => told.with("updatestate.old", then.word()),
@@ -79,7 +82,7 @@ fn state(state: UpdateState) -> String {
     if state.is_rollback() { state.word().replace('_', " ") } else { format!("update {}", state.word()) }
 }
 
-/// A job's run ends, or one of its schedule does not take place.
+/// Describes a job run that ended or was skipped.
 fn changed_run(service: &Service, before: &Service) -> Option<Told> {
     let now = service.job.as_ref()?;
     let was_on = before.job.as_ref().is_none_or(|job| job.iteration < now.iteration || job.ended.is_none());
@@ -89,21 +92,21 @@ fn changed_run(service: &Service, before: &Service) -> Option<Told> {
     }
     let last = now.runs.last().filter(|run| run.iteration == 0)?;
     let is_known = before.job.as_ref().is_some_and(|job| job.runs.last() == Some(last));
-    (!is_known).then(|| Told::new("update", format!("a run was {}", last.outcome)))
+    (!is_known).then(|| Told::new("update", format!("a scheduled run was {}", last.outcome)))
 }
 
-/// Something that it needs is not there: nodes, addresses or ports. The news that it is there again are its tasks.
+/// Describes a new shortage of nodes, addresses or ports. Recovery shows up as task events.
 fn changed_lack(service: &Service, before: &Service) -> Option<Told> {
     let is_new = |reason: &str| before.unplaced.iter().all(|unplaced| unplaced.reason != reason);
     let no_node = service.unplaced.iter().find(|unplaced| is_new(&unplaced.reason));
     if let Some(unplaced) = no_node {
-        return Some(Told::new("update", format!("has tasks that wait: {}", unplaced.reason)));
+        return Some(Told::new("update", format!("has pending tasks: {}", unplaced.reason)));
     }
     let error = service.endpoint.error.as_ref().filter(|error| before.endpoint.error.as_ref() != Some(error))?;
-    Some(Told::new("update", format!("does not get all that it needs: {error}")))
+    Some(Told::new("update", format!("could not get an address or port: {error}")))
 }
 
-/// Who did it, and why.
+/// Adds the author and the author's message.
 fn by(mut told: Told, author: &Author) -> Told {
     if author.by.is_empty() {
         return told;
@@ -119,12 +122,12 @@ fn tasks(spec: &ServiceSpec) -> String {
     match (spec.mode, spec.mode.tasks()) {
         (_, Some(1)) => "1 task".to_owned(),
         (_, Some(count)) => format!("{count} tasks"),
-        (ServiceMode::GlobalJob, None) => "a run on each node".to_owned(),
-        (_, None) => "a task on each node".to_owned(),
+        (ServiceMode::GlobalJob, None) => "one job task per node".to_owned(),
+        (_, None) => "one task per node".to_owned(),
     }
 }
 
-/// The image as it was named, without the digest of what that meant.
+/// Returns the image reference without its pinned digest.
 fn image(spec: &ServiceSpec) -> &str {
     let image = &spec.task.container.image;
     image.split_once('@').filter(|(name, _)| !name.is_empty()).map_or(image, |(name, _)| name)

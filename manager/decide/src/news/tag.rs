@@ -1,4 +1,4 @@
-//! News of a tag: an image comes, another one takes its name, the name goes.
+//! Image tag events: created, moved to another image and removed.
 
 use cluster_types::Tag;
 
@@ -8,7 +8,7 @@ pub(super) fn tell(tag: &Tag, is_new: bool, is_gone: bool) -> Option<Told> {
     let told = match (is_new, is_gone) {
         (_, true) => Told::new("remove", "removed"),
         (true, _) => Told::new("create", "created"),
-        (false, _) => Told::new("update", "means another image"),
+        (false, _) => Told::new("update", "now points to a new image"),
     };
     Some(told.with("digest", &tag.digest))
 }

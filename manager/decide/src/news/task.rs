@@ -1,4 +1,4 @@
-//! News of a task: it gets a node, runs, is found healthy or not, ends. How it ended is said with it.
+//! Task events: assignment to a node, start, health changes, and exit with its reason.
 
 use cluster_types::{HealthState, Task, TaskState};
 
@@ -28,18 +28,18 @@ fn reached(task: &Task, host: &str) -> Option<Told> {
         | TaskState::Ready
         | TaskState::Starting
         | TaskState::Remove => return None,
-        TaskState::Assigned => format!("goes to {host}"),
-        TaskState::Running => format!("runs on {host}"),
+        TaskState::Assigned => format!("was assigned to {host}"),
+        TaskState::Running => format!("is running on {host}"),
         TaskState::Complete => format!("completed on {host}"),
         TaskState::Shutdown => format!("was stopped on {host}"),
         TaskState::Failed => format!("failed on {host}: {}", task.status.reason()),
         TaskState::Rejected => format!("was rejected by {host}: {}", task.status.reason()),
-        TaskState::Orphaned => format!("is given up with {host}"),
+        TaskState::Orphaned => format!("was orphaned on lost node {host}"),
     };
     Some(Told::new(state.word(), words))
 }
 
-/// A container without checks has no health.
+/// Describes a change of health. A container without checks has no health status.
 fn changed_health(task: &Task, before: &Task, host: &str) -> Option<Told> {
     let (now, then) = (task.status.health.as_ref()?, before.status.health.as_ref());
     if then.is_some_and(|then| then.state == now.state) {

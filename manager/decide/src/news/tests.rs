@@ -1,4 +1,4 @@
-//! What is told of the life of a cluster, and what is not. The names are `node-1` and so on, and `web`.
+//! Tests of which state changes produce user-facing events.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,11 +8,11 @@ use cluster_types::*;
 use super::{ACTIONS, Names, News, TYPES};
 use crate::testbed::{Testbed, node_id, spec};
 
-/// All that is told of what happened since the last call.
+/// Returns the events since the last call.
 fn told(bed: &mut Testbed) -> Vec<News> {
     let mut names = Names::of(&bed.view());
     let events = std::mem::take(&mut bed.events);
-    // Of what is gone by now, the names come from the events.
+    // The names of objects that have since been removed come from the state changes.
     events.iter().for_each(|event| names.follow(event));
     events.iter().filter_map(|event| News::of(event, &names)).collect()
 }
@@ -21,7 +21,7 @@ fn lines(bed: &mut Testbed) -> Vec<String> {
     told(bed).iter().map(|news| format!("{} {} {}", news.about.kind().noun(), news.name, news.words)).collect()
 }
 
-/// A cluster whose beginning was told.
+/// Returns a converged cluster with no pending events.
 fn begun(nodes: u128) -> Testbed {
     let mut bed = Testbed::new(nodes);
     bed.settle();
@@ -34,10 +34,10 @@ fn a_service_is_told_from_its_creation_to_its_end() {
     let mut bed = begun(1);
     let web = bed.create(1, spec("web", 1));
     bed.settle();
-    assert_eq!(lines(&mut bed), ["service web created: 1 task of web:1", "task web.1 goes to node-1", "task web.1 runs on node-1"]);
+    assert_eq!(lines(&mut bed), ["service web created: 1 task of web:1", "task web.1 was assigned to node-1", "task web.1 is running on node-1"]);
     bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: 2 });
     bed.settle();
-    let scaled = ["service web updated: 1 task -> 2 tasks", "task web.2 goes to node-1", "task web.2 runs on node-1"];
+    let scaled = ["service web updated: 1 task -> 2 tasks", "task web.2 was assigned to node-1", "task web.2 is running on node-1"];
     assert_eq!(lines(&mut bed), scaled);
     bed.remove(ObjectKey::Service(web));
     bed.settle();
@@ -110,7 +110,7 @@ fn what_a_cluster_notes_for_itself_is_no_news() {
     assert_eq!(lines(&mut bed), [] as [&str; 0]);
 }
 
-/// Those lists are what filters are checked by.
+/// Event filters are validated against `TYPES` and `ACTIONS`, so both must be complete.
 #[test]
 fn whatever_happens_has_a_type_an_action_and_names() {
     let mut bed = Testbed::new(3);
@@ -133,7 +133,7 @@ fn whatever_happens_has_a_type_an_action_and_names() {
         names.follow(event);
         let Some(news) = News::of(event, &names) else { continue };
         assert!(TYPES.contains(&news.about.kind().noun()) && ACTIONS.contains(&news.action), "{news:?}");
-        assert!(!news.words.contains("0000") && !news.name.contains("0000"), "an id in the place of a name: {news:?}");
+        assert!(!news.words.contains("0000") && !news.name.contains("0000"), "an ID instead of a name: {news:?}");
         count += 1;
     }
     assert!(count > 20, "{count}");

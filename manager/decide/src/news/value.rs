@@ -1,4 +1,4 @@
-//! News of a secret or config: it comes, gets another version, goes. Never what is in it.
+//! Secret and config events: creation, new versions and removal. They never include the content.
 
 use cluster_types::{Content, Named};
 
@@ -8,10 +8,10 @@ pub(super) fn tell(named: &Named, is_gone: bool) -> Option<Told> {
     let Content::Value(values) = &named.content else { return None };
     let told = match values.newest().map(|value| value.number) {
         _ if is_gone => Told::new("remove", "removed"),
-        // Its first version comes with the same entry, and is the news.
+        // The first version is in the same log entry, and produces the event.
         None => return None,
         Some(1) => Told::new("create", "created"),
-        Some(number) => Told::new("update", format!("has version {number}")).with("version", number),
+        Some(number) => Told::new("update", format!("updated to version {number}")).with("version", number),
     };
     Some(told)
 }

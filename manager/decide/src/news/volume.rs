@@ -1,4 +1,4 @@
-//! News of a volume: it comes to be on a node, gets another one, goes. That old copies are deleted is none.
+//! Volume events: creation, placement, moves and removal. Deleting stale copies produces no event.
 
 use cluster_types::{NodeId, Volume};
 
@@ -15,9 +15,9 @@ pub(super) fn tell(volume: &Volume, before: Option<&Volume>, is_gone: bool, name
         return Some(volume.node.map_or_else(|| Told::new("create", "created"), |node| on("create", "created on", node)));
     };
     match (&volume.moving, volume.node) {
-        (Some(moving), _) => Some(on("update", "moves to", moving.to)),
+        (Some(moving), _) => Some(on("update", "is moving to", moving.to)),
         (None, Some(node)) if before.node == Some(node) => before.moving.as_ref().map(|_| on("update", "stays on", node)),
-        (None, Some(node)) => Some(on("update", "is on", node)),
+        (None, Some(node)) => Some(on("update", "is now on", node)),
         (None, None) => None,
     }
 }

@@ -1,6 +1,8 @@
-//! The nodes of a global service: one task on each that takes tasks and meets the constraints.
+//! Orchestrates a global service: one task on each node that accepts tasks and satisfies the
+//! constraints.
 //!
-//! The task is bound to its node when it is made; schedule lets it in once there is room. A node that is paused or away keeps its task.
+//! A task is bound to its node on creation, and `schedule` admits it once the node has capacity. A
+//! paused or disconnected node keeps its task.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +12,7 @@ use crate::constraint;
 use crate::draft::{Draft, NewTask};
 use crate::slots::Slot;
 
-/// Looks at some nodes, or at all.
+/// Reconciles the service on the nodes in `only`, or on all nodes.
 pub(super) fn fit(draft: &mut Draft<'_>, service: &Service, only: Option<&BTreeSet<NodeId>>) {
     let slots = draft.slots(service.id);
     let filled: BTreeMap<NodeId, Slot<'_>> =
@@ -27,12 +29,12 @@ pub(super) fn fit(draft: &mut Draft<'_>, service: &Service, only: Option<&BTreeS
     }
 }
 
-/// By the service's current spec: that of a running task is enforced elsewhere.
+/// Checks a node against the service's current spec. `enforce` checks the spec of a running task.
 fn belongs(service: &Service, node: &Node) -> bool {
     constraint::belongs(node, &service.spec.task.placement)
 }
 
 fn leave(draft: &mut Draft<'_>, slot: Slot<'_>, node: &Node) {
     slot.wanted().for_each(|task| draft.stop(task));
-    draft.note(ObjectKey::Node(node.id), format!("the service of task {} no longer belongs on the node", slot.newest().id));
+    draft.note(ObjectKey::Node(node.id), format!("the node is no longer eligible for the service of task {}", slot.newest().id));
 }

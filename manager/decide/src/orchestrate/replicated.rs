@@ -1,10 +1,11 @@
-//! The slots of a replicated service.
+//! Orchestrates the slots of a replicated service.
 //!
-//! New tasks take the slots that lost theirs, then the lowest free numbers. Scaling down removes slots in this order, as swarm does:
-//! 1. those without a node, with several tasks, or whose task is to leave its node;
-//! 2. the last ones of the node that has most of the service;
-//! 3. those that do not run;
-//! 4. those with the highest number.
+//! New tasks first fill the slots that lost their task, then the lowest free numbers. Scaling down
+//! removes slots in this order, as in Swarm:
+//! 1. slots without a node, with several tasks, or whose task must move;
+//! 2. slots on the node with the most tasks of the service;
+//! 3. slots that are not running;
+//! 4. slots with the highest number.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,7 @@ use crate::draft::{Draft, NewTask};
 use crate::slots::Slot;
 use crate::{moving, stopping};
 
-/// Makes the number of filled slots `replicas`.
+/// Adds or removes tasks until exactly `replicas` slots are filled.
 pub(super) fn fit(draft: &mut Draft<'_>, service: &Service, replicas: u64) {
     let slots = draft.slots(service.id);
     let (filled, vacant): (Vec<Slot<'_>>, Vec<Slot<'_>>) = slots.iter().partition(|slot| slot.is_filled());
@@ -30,12 +31,14 @@ pub(super) fn fit(draft: &mut Draft<'_>, service: &Service, replicas: u64) {
     }
 }
 
-/// Whether a slot without a wanted task lost it by mishap; one that was scaled away keeps nothing.
+/// Returns whether an empty slot lost its task to a failure. A slot that was scaled away keeps no
+/// history.
 fn has_history(slot: Slot<'_>) -> bool {
     slot.0.iter().any(|task| task.desired < DesiredState::Remove)
 }
 
-/// A crash loop goes on counting its failures when its task moves to another node.
+/// Refills slots. A new task inherits the failure count, so that a crash loop is still counted when
+/// it moves to another node.
 fn refill(draft: &mut Draft<'_>, service: &Service, slots: &[Slot<'_>]) {
     for slot in slots {
         let number = slot.place().slot;
@@ -48,7 +51,7 @@ fn refill(draft: &mut Draft<'_>, service: &Service, slots: &[Slot<'_>]) {
     }
 }
 
-/// New slots, with the lowest numbers that are not taken.
+/// Adds slots with the lowest free numbers.
 fn add(draft: &mut Draft<'_>, service: &Service, mut taken: BTreeSet<u64>, count: usize) {
     let mut number = 1;
     for _ in 0..count {
@@ -59,15 +62,15 @@ fn add(draft: &mut Draft<'_>, service: &Service, mut taken: BTreeSet<u64>, count
     }
 }
 
-/// What is wanted of a new task. While the last one of its slot still stops, it is only prepared if the two would write to one volume; the rollout
-/// lets it run then.
+/// Returns a new task's desired state. If the slot's previous task is still stopping and both would
+/// write to the same volume, the new task is only prepared, and `rollout` starts it later.
 fn first(draft: &Draft<'_>, service: &Service, slot: u64) -> DesiredState {
     let stops = || draft.view.tasks_of_slot(service.id, slot).any(|task| stopping::may_run(draft, task));
     let waits = service.spec.task.container.written_volumes().next().is_some() && stops();
     if waits { DesiredState::Ready } else { DesiredState::Running }
 }
 
-/// The slots beyond the `keep` that are most worth keeping.
+/// Returns the slots to remove so that the best `keep` slots remain.
 fn superfluous<'a>(draft: &Draft<'_>, mut filled: Vec<Slot<'a>>, keep: usize) -> Vec<Slot<'a>> {
     if filled.len() <= keep {
         return Vec::new();
@@ -79,7 +82,8 @@ fn superfluous<'a>(draft: &Draft<'_>, mut filled: Vec<Slot<'a>>, keep: usize) ->
     ranked.into_iter().skip(keep).map(|(_, slot)| slot).collect()
 }
 
-/// How many better slots share its node; a slot without a node, with several tasks or with one that leaves ranks last.
+/// Ranks a slot by the number of better slots on its node. A slot without a node, with several
+/// tasks or with a task that must move ranks last.
 fn rank(draft: &Draft<'_>, slot: Slot<'_>, seen: &mut BTreeMap<NodeId, u64>) -> u64 {
     let mut wanted = slot.wanted();
     let (Some(task), None) = (wanted.next(), wanted.next()) else { return u64::MAX };

@@ -1,6 +1,7 @@
-//! Random lives of a small cluster: users change their minds, networks and nodes come and go, containers end, leaders change, proposals get
-//! lost or are cut short. Whatever happens, each pass equals a full one (the testbed checks), and some things always hold; and when the trouble ends,
-//! the cluster becomes what was asked for.
+//! Chaos test on a small cluster: specs change, networks and nodes are added and removed,
+//! containers exit, leaders change, and proposals are lost or truncated. Throughout, each pass must
+//! equal a full pass (checked by the testbed) and the invariants must hold. Once the faults stop,
+//! the cluster must converge to the desired state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,14 +19,15 @@ use crate::{Dirty, rebalance};
 const SERVICES: u128 = 3;
 const NODES: u128 = 4;
 const NETWORKS: u128 = 2;
-/// Four blocks of two addresses, and four blocks of four: fewer blocks than nodes and services want.
+/// Four blocks of two addresses and four blocks of four, which is fewer blocks than the nodes and
+/// services need.
 const SUBNETS: [&str; 2] = ["10.1.0.0/29", "10.2.0.0/28"];
 
 #[derive(Debug, Clone)]
 enum Act {
     Create(u128, Shape),
     Reshape(u128, Shape),
-    /// Another constraint and nothing else: tasks of the spec before stay where it holds.
+    /// Changes only the constraint, so old tasks stay on the nodes that satisfy it.
     Constrain(u128, bool),
     Remove(u128),
     NodeState(u128, NodeState),
@@ -46,7 +48,7 @@ enum Act {
     Later(u64),
 }
 
-/// The port that a service opens, if any.
+/// The port that a service publishes, if any.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Port {
     None,
@@ -229,7 +231,7 @@ fn is_unused(view: &View, network: NetworkId) -> bool {
     view.network(network).is_some_and(|network| !in_use(network.subnet))
 }
 
-/// One container that runs on a reachable node ends.
+/// Ends one container that is running on a reachable node.
 fn end_one(bed: &mut Testbed, number: usize, failed: bool) {
     let view = bed.view();
     let ready = |id: NodeId| view.node(id).is_some_and(|node| node.status.state == NodeState::Ready);
@@ -240,7 +242,8 @@ fn end_one(bed: &mut Testbed, number: usize, failed: bool) {
     }
 }
 
-/// What holds at any moment. `moves` says whether tasks may move from node to node, one beside the other.
+/// Checks the invariants. `moves` is true if tasks may be migrating, so that a slot can have two
+/// tasks.
 fn always(bed: &Testbed, moves: bool) {
     let view = bed.view();
     assert_eq!(bed.state.check(), Vec::<String>::new());
@@ -249,10 +252,10 @@ fn always(bed: &Testbed, moves: bool) {
     for task in view.tasks().filter(|task| task.holds_resources()) {
         let (spec, node) = (view.spec_of(task).unwrap(), task.node.unwrap());
         *cpus.entry(node).or_default() += spec.task.reservation.nano_cpus;
-        assert!(!has_host_port(spec) || ports.insert(node), "two tasks have the port of node {node}");
+        assert!(!has_host_port(spec) || ports.insert(node), "two tasks use the host port on node {node}");
         assert!(task.addresses.iter().map(|has| has.network).eq(spec.task.network_ids()), "{task:?}");
     }
-    assert!(cpus.values().all(|used| *used <= 4_000_000_000), "a node holds more than it has: {cpus:?}");
+    assert!(cpus.values().all(|used| *used <= 4_000_000_000), "a node is overcommitted: {cpus:?}");
     for service in view.services() {
         let mut places: BTreeMap<_, usize> = BTreeMap::new();
         for task in bed.wanted(service.id) {
@@ -269,7 +272,8 @@ fn has_host_port(spec: &ServiceSpec) -> bool {
     spec.ports.iter().any(|port| port.mode == PublishMode::Host)
 }
 
-/// What services and nodes were given: all of it, or the reason is said; and nothing is kept for nodes that are gone.
+/// Checks that every allocation succeeded or reports an error, and that removed nodes own no
+/// blocks.
 fn all_is_given(view: &View) {
     assert!(view.nodes().all(|node| node.number.is_some()));
     for service in view.services() {
@@ -290,7 +294,7 @@ fn all_is_given(view: &View) {
     }
 }
 
-/// What holds once nothing moves any more.
+/// Checks the state after the cluster has converged.
 fn at_the_end(bed: &mut Testbed) {
     assert!(bed.pass().changes.is_empty());
     let view = bed.view();
@@ -319,9 +323,10 @@ fn at_the_end(bed: &mut Testbed) {
     }
 }
 
-/// An update that waited for room in vain may have left old and new tasks side by side.
+/// Returns whether an update is stuck waiting for capacity, and so may have left old and new tasks
+/// side by side.
 fn is_held(service: &Service) -> bool {
-    service.update.as_ref().is_some_and(|update| !update.state.is_completed() || update.message.contains("do not run it"))
+    service.update.as_ref().is_some_and(|update| !update.state.is_completed() || update.message.contains("are not running the target version"))
 }
 
 proptest! {

@@ -1,4 +1,4 @@
-//! Whole passes on the simulated cluster.
+//! Tests of complete passes on the simulated cluster.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use cluster_types::*;
 
 use crate::testbed::{Testbed, host_port, node_id, spec};
 
-/// The slots of the wanted tasks, in order.
+/// Returns the sorted slots of the wanted tasks.
 fn slots(bed: &Testbed, service: ServiceId) -> Vec<u64> {
     let mut slots: Vec<u64> = bed.wanted(service).iter().map(|task| task.slot).collect();
     slots.sort_unstable();
@@ -156,7 +156,7 @@ fn a_task_without_a_fitting_node_says_why_and_runs_when_there_is_one() {
     bed.settle();
     let waiting: Vec<_> = bed.wanted(big).into_iter().filter(|task| task.node.is_none()).collect();
     assert_eq!(waiting.len(), 1);
-    assert_eq!(waiting[0].status.error.as_deref(), Some("no suitable node: node-1 needs 2 CPUs, 0 free"));
+    assert_eq!(waiting[0].status.error.as_deref(), Some("no suitable node: node-1 has insufficient CPU (2 requested, 0 free)"));
     bed.apply(vec![Change::Create(Object::Node(std::sync::Arc::new(crate::testbed::node(2))))]);
     bed.settle();
     assert_eq!(bed.running(big).into_iter().collect::<Vec<_>>(), [(1, 2), (2, 1)]);
@@ -192,7 +192,7 @@ fn host_ports_and_the_limit_per_node_are_kept() {
     assert_eq!((bed.running(pair).len(), bed.running(pair).values().max()), (3, Some(&1)));
     let errors: BTreeSet<String> = bed.wanted(web).iter().filter_map(|task| task.status.error.clone()).collect();
     assert_eq!(errors.len(), 1);
-    assert!(errors.first().unwrap().contains("node-2 port 80/tcp is taken"), "{errors:?}");
+    assert!(errors.first().unwrap().contains("node-2 already has port 80/tcp in use"), "{errors:?}");
 }
 
 #[test]

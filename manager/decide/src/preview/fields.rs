@@ -1,4 +1,5 @@
-//! The fields in which two specs differ, by their names in the spec. Walks the specs as data, so that a new field needs nothing here.
+//! Lists the fields in which two specs differ. It compares the specs as JSON, so new spec fields
+//! need no change here.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,18 +7,18 @@ use std::time::Duration;
 use cluster_types::ServiceSpec;
 use serde_json::{Map, Value};
 
-/// One field.
+/// A change to one field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FieldChange {
-    /// Its path, such as `task.container.image`.
+    /// The field's path, such as `task.container.image`.
     pub field: String,
-    /// What it was; none when it was not set. Of a list, the entries that go.
+    /// The old value, or `None` if it was unset. For a list, the removed entries.
     pub before: Option<String>,
-    /// What it will be. Of a list, the entries that come.
+    /// The new value. For a list, the added entries.
     pub after: Option<String>,
 }
 
-/// What differs from the old spec, or for a new service from one that says nothing.
+/// Returns the differences from the old spec, or from the default spec for a new service.
 #[must_use]
 pub fn changes(old: Option<&ServiceSpec>, new: &ServiceSpec) -> Vec<FieldChange> {
     let nothing = ServiceSpec::default();
@@ -29,9 +30,9 @@ pub fn changes(old: Option<&ServiceSpec>, new: &ServiceSpec) -> Vec<FieldChange>
     changes
 }
 
-/// The spec as data, with what has a form for people in that form.
+/// Converts a spec to JSON, using the human-readable form of the fields that have one.
 fn data(spec: &ServiceSpec) -> Value {
-    // Plain data can always be written.
+    // Serializing plain data cannot fail.
     let mut data = serde_json::to_value(spec).unwrap_or(Value::Null);
     let (placement, values) = (&spec.task.placement, &spec.task.container.values);
     set(&mut data, "/task/placement/constraints", placement.constraints.iter().map(ToString::to_string).collect());
@@ -60,7 +61,7 @@ fn walk(path: &str, old: &Value, new: &Value, changes: &mut Vec<FieldChange>) {
                 walk(&join(path, key), &value(old), &value(new), changes);
             }
         }
-        // A part that is new or gone is told field by field too.
+        // An added or removed object is also reported field by field.
         (Value::Object(fields), Value::Null) if duration(fields).is_none() && !fields.is_empty() => {
             fields.iter().for_each(|(key, value)| walk(&join(path, key), value, &Value::Null, changes));
         }
@@ -81,7 +82,7 @@ fn join(path: &str, key: &str) -> String {
     }
 }
 
-/// The entries that differ; all of them when only their order does.
+/// Returns the entries that differ, or all entries if only the order differs.
 fn lists(path: &str, old: &[Value], new: &[Value]) -> FieldChange {
     let only = |list: &[Value], other: &[Value]| -> Vec<Value> { list.iter().filter(|entry| !other.contains(entry)).cloned().collect() };
     let (gone, come) = (only(old, new), only(new, old));
@@ -89,7 +90,7 @@ fn lists(path: &str, old: &[Value], new: &[Value]) -> FieldChange {
     FieldChange { field: path.to_owned(), before: text(&Value::Array(gone)), after: text(&Value::Array(come)) }
 }
 
-/// A value for people; none for nothing.
+/// Formats a value for display. Returns `None` for null and for empty collections.
 fn text(value: &Value) -> Option<String> {
     match value {
         Value::Null => None,
@@ -105,7 +106,7 @@ fn text(value: &Value) -> Option<String> {
     }
 }
 
-/// A span of time is written as seconds and nanoseconds.
+/// Recognizes a serialized `Duration`, which has seconds and nanoseconds.
 fn duration(fields: &Map<String, Value>) -> Option<Duration> {
     let (secs, nanos) = (fields.get("secs")?.as_u64()?, fields.get("nanos")?.as_u64()?);
     Some(Duration::new(secs, u32::try_from(nanos).ok()?)).filter(|_| fields.len() == 2)

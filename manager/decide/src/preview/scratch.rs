@@ -1,5 +1,5 @@
-//! A copy of the state on which a change runs its course, with nodes that do at once what they are told. Counts what becomes of the tasks
-//! of one service.
+//! Simulates a change on a copy of the state, with nodes that follow their assignments immediately,
+//! and counts the effects on one service's tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,26 +14,26 @@ use cluster_types::{
 use crate::liveness::Presence;
 use crate::{Dirty, pass};
 
-/// Passes after which a change that does not come to rest is left.
+/// The number of passes after which a simulation that has not converged is abandoned.
 const ROUNDS: usize = 1_000;
-/// How long nodes may be silent: longer than any preview lasts, so that none is lost in it.
+/// The node timeout. It is longer than any simulation, so no node is marked down.
 const GRACE: Duration = Duration::from_secs(2 * 366 * 24 * 60 * 60);
-/// Wakes further away than any delay of a spec are not waited for.
+/// Wake-ups beyond this horizon, which exceeds any delay in a spec, are ignored.
 const HORIZON: Duration = Duration::from_secs(366 * 24 * 60 * 60);
-/// What a round takes.
+/// The simulated duration of one round.
 const TICK: Duration = Duration::from_millis(1);
-/// Only jitter depends on it.
+/// The seed, which affects only jitter.
 const SEED: u64 = 0;
 
-/// The copy and what was counted.
+/// The copied state and the counts so far.
 pub(super) struct Scratch {
     state: State,
     now: Timestamp,
     service: ServiceId,
     dirty: Dirty,
-    /// Tasks of the service that changed since the nodes looked at them.
+    /// The service's tasks that changed since the simulated nodes last acted.
     moving: BTreeSet<TaskId>,
-    /// Tasks that were there from the beginning and are still wanted.
+    /// The tasks that existed at the start and are still wanted.
     old: BTreeMap<TaskId, NodeId>,
     pub(super) starts: BTreeMap<NodeId, u64>,
     pub(super) stops: BTreeMap<NodeId, u64>,
@@ -54,12 +54,12 @@ impl Scratch {
         }
     }
 
-    /// What the user does.
+    /// Applies the user's change.
     pub(super) fn wish(&mut self, change: Change) -> Result<(), Rejection> {
         self.apply(vec![change]).into_iter().collect()
     }
 
-    /// Passes and nodes take turns until nothing moves. Whether that came.
+    /// Alternates passes and nodes until nothing changes. Returns whether the simulation converged.
     pub(super) fn settle(&mut self) -> bool {
         for _ in 0..ROUNDS {
             let view = self.state.view();
@@ -79,7 +79,8 @@ impl Scratch {
         false
     }
 
-    /// Whether time alone brings more: an update goes on, and no task waits for room, which would hold it up until it is given up.
+    /// Returns whether advancing time would make progress: an update is running and no task is
+    /// unschedulable, which would block the update until it times out.
     fn is_under_way(&self) -> bool {
         let view = self.state.view();
         let update = view.service(self.service).and_then(|service| service.update.as_ref());
@@ -123,7 +124,7 @@ impl Scratch {
         }
     }
 
-    /// Every ready node does what is wanted of the tasks that changed. Whether there was anything to do.
+    /// Makes every ready node act on the tasks that changed. Returns whether any did.
     fn nodes_act(&mut self) -> bool {
         let view = self.state.view();
         let is_job = view.service(self.service).is_some_and(|service| service.spec.mode.is_job());
@@ -134,24 +135,24 @@ impl Scratch {
         acted
     }
 
-    /// The update to the new spec, as far as it got.
+    /// Returns the state of the update to the new spec.
     pub(super) fn update(&self) -> Option<UpdateState> {
         let view = self.state.view();
         let service = view.service(self.service)?;
         service.update.as_ref().filter(|update| update.target == service.spec_version).map(|update| update.state)
     }
 
-    /// Tasks that were there and stay.
+    /// Returns the number of original tasks that remain.
     pub(super) fn kept(&self) -> u64 {
         self.old.len() as u64
     }
 
-    /// How many tasks wait, by the reason.
+    /// Returns the number of pending tasks, by reason.
     pub(super) fn waits(&self) -> BTreeMap<String, u64> {
         let mut waits = BTreeMap::new();
         let view = self.state.view();
         for task in view.tasks_of_service(self.service).filter(|task| is_waiting(task)) {
-            let reason = view.explained(task).status.error.clone().unwrap_or_else(|| "waits for its turn".to_owned());
+            let reason = view.explained(task).status.error.clone().unwrap_or_else(|| "waiting to be scheduled".to_owned());
             *waits.entry(reason).or_default() += 1;
         }
         waits
@@ -162,7 +163,7 @@ fn is_waiting(task: &Task) -> bool {
     task.is_wanted() && task.status.state < TaskState::Assigned
 }
 
-/// The next state of a task on a node that succeeds in all it does.
+/// Returns the next status report for a task, from a node on which nothing fails.
 fn report(view: &View, task: &Task, is_job: bool, now: Timestamp) -> Option<Change> {
     let node = view.node(task.node?).filter(|node| node.status.state == NodeState::Ready)?;
     let state = task.status.state;

@@ -1,4 +1,4 @@
-//! Previews by example, and that what a preview says is what happens.
+//! Tests of previews: examples, and a property test that previews match the real outcome.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ fn what_would_wait_is_counted_with_the_reason() {
     let first = preview_of(&bed, Wish::Create(web));
     assert_eq!(first.starts, on(&[(1, 1), (2, 1)]));
     assert_eq!(first.waits.values().sum::<u64>(), 1);
-    assert!(first.waits.keys().all(|reason| reason.contains("node-1 port 80/tcp is taken")), "{:?}", first.waits);
+    assert!(first.waits.keys().all(|reason| reason.contains("node-1 already has port 80/tcp in use")), "{:?}", first.waits);
     assert!(first.never.unwrap().starts_with("only 2 of 3"));
     bed.create(1, spec("web", 1));
     assert!(matches!(Preview::of(&bed.view(), bed.now, &Wish::Create(spec("web", 1))), Err(Rejection::NameTaken { .. })));
@@ -94,7 +94,7 @@ fn an_update_that_finds_no_room_says_so() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
-    /// On a settled cluster a preview of a new or scaled service is what then happens.
+    /// On a converged cluster, the preview of a new or scaled service matches the real outcome.
     #[test]
     fn a_preview_comes_true(nodes in 1_u128..5, before in 0_u64..6, after in 0_u64..8, cpus in 0_u64..3, port in any::<bool>()) {
         let mut bed = Testbed::new(nodes);

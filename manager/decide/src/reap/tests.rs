@@ -1,4 +1,5 @@
-//! Tests of the reaper: what goes by example; over random sets, that it leaves alone what may run and is done after one run.
+//! Tests of the reaper: examples, and a property test that it never deletes a task that may be
+//! running and finishes in one run.
 
 use cluster_state::State;
 use cluster_types::{Availability, NodeState, RestartPolicy, ServiceMode, ServiceSpec};
@@ -45,7 +46,7 @@ fn the_history_of_a_global_service_is_kept_for_each_node() {
     }
     assert_eq!(removed(&state), [10, 20]);
     apply(&mut state, 0, [Change::Remove { key: ObjectKey::Node(node_id(2)), expect: None }]);
-    assert_eq!(removed(&state), [20, 21, 22, 23, 24, 25, 10], "the place of the second six is gone");
+    assert_eq!(removed(&state), [20, 21, 22, 23, 24, 25, 10], "the node of the second six tasks was removed");
 }
 
 #[test]
@@ -87,7 +88,7 @@ fn what_is_to_be_removed_goes_once_nothing_of_it_can_run() {
     }
     let node = ObjectKey::Node(node_id(3));
     apply(&mut state, 0, [Change::Remove { key: node, expect: None }, Change::Remove { key: ObjectKey::Service(WEB), expect: None }]);
-    assert_eq!(removed(&state), [11, 13, 14], "10, 12 and 15 may still run: a node that is down may be cut off only");
+    assert_eq!(removed(&state), [11, 13, 14], "10, 12 and 15 may still be running: a down node may only be partitioned");
 }
 
 #[test]

@@ -1,7 +1,9 @@
-//! How one service stands on the nodes that may have it, and the next task to move.
+//! The distribution of one service over its eligible nodes, and the choice of the next task to
+//! move.
 //!
-//! Nodes are grouped as the spread preferences say, level by level; the last level are the nodes themselves. A move goes from the fullest
-//! branch to the emptiest one that takes it, on the first level where that makes them more alike.
+//! Nodes are grouped by the spread preferences, level by level, with single nodes as the last
+//! level. A move goes from the fullest branch to the emptiest branch with capacity, at the first
+//! level where that improves the balance.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,27 +16,28 @@ use crate::draft::Draft;
 use crate::moving;
 use crate::schedule::{Demand, Fleet};
 
-/// A replicated service on the nodes that may have it.
+/// The distribution of a replicated service over its eligible nodes.
 pub(super) struct Spread {
     service: ServiceId,
     demand: Demand,
     levels: usize,
-    /// By place in the fleet.
+    /// The eligible nodes, by their index in the node set.
     seats: BTreeMap<usize, Seat>,
 }
 
-/// One node.
+/// The service's replicas on one node.
 struct Seat {
-    /// Its value of each label that the service is spread over.
+    /// The node's value for each spread preference.
     labels: Vec<String>,
-    /// Tasks of the service.
+    /// The number of the service's tasks.
     count: u32,
-    /// Those that may be moved, the youngest last.
+    /// The tasks that may be moved, oldest first.
     movable: Vec<TaskId>,
 }
 
 impl Spread {
-    /// None for a service that is not to be rebalanced, or not now. `settled` judges nodes by the time since when they are there.
+    /// Returns `None` if the service must not be rebalanced now. `settled` filters nodes by the
+    /// time of their last state change.
     pub(super) fn of(draft: &mut Draft<'_>, fleet: &mut Fleet, service: &Service, settled: impl FnMut(Timestamp) -> bool) -> Option<Self> {
         let slots = draft.slots(service.id);
         if !is_even_wanted(service) || slots.tasks().iter().any(|task| moving::leaves(draft, task)) {
@@ -54,12 +57,12 @@ impl Spread {
         Some(Self { service: service.id, demand, levels, seats })
     }
 
-    /// The moves, in order. Takes their room.
+    /// Returns the moves in order, and reserves their capacity.
     pub(super) fn even_out(&mut self, fleet: &mut Fleet) -> Vec<Move> {
         std::iter::from_fn(|| self.next(fleet)).collect()
     }
 
-    /// Whether more room would make another move possible.
+    /// Returns whether more capacity would allow another move.
     pub(super) fn wants_room(&self) -> bool {
         let all: Vec<usize> = self.seats.keys().copied().collect();
         self.find(&all, 0, &|_| true).is_some()
@@ -77,7 +80,7 @@ impl Spread {
         Some(Move { service: self.service, task, from: fleet.node_at(from), to: fleet.node_at(to) })
     }
 
-    /// From where to where, among some nodes that are one group on all levels before this one.
+    /// Finds a source and a target among nodes that are in the same branch at all earlier levels.
     fn find(&self, nodes: &[usize], level: usize, takes: &dyn Fn(usize) -> bool) -> Option<(usize, usize)> {
         let branches = self.branches(nodes, level);
         let fullest = branches.iter().filter_map(|branch| Some((self.count(branch), Reverse(self.giver(branch, level + 1)?)))).max();
@@ -92,7 +95,7 @@ impl Spread {
         branches.iter().find_map(|branch| self.find(branch, level + 1, takes))
     }
 
-    /// The nodes of a group by the label of a level; behind the last label each for itself.
+    /// Splits nodes by the label of a level. Past the last label, each node is its own branch.
     fn branches(&self, nodes: &[usize], level: usize) -> Vec<Vec<usize>> {
         if level >= self.levels {
             return nodes.iter().map(|node| vec![*node]).collect();
@@ -108,7 +111,7 @@ impl Spread {
         nodes.iter().map(|node| self.seats[node].count).sum()
     }
 
-    /// The node that gives a task away when its group does.
+    /// Returns the node in a branch to move a task from.
     fn giver(&self, nodes: &[usize], level: usize) -> Option<usize> {
         if let [node] = nodes {
             return (!self.seats[node].movable.is_empty()).then_some(*node);
@@ -118,7 +121,7 @@ impl Spread {
         givers.max().map(|(_, Reverse(node))| node)
     }
 
-    /// The node that takes a task when its group does.
+    /// Returns the node in a branch to move a task to.
     fn taker(&self, nodes: &[usize], level: usize, takes: &dyn Fn(usize) -> bool) -> Option<usize> {
         if let [node] = nodes {
             return takes(*node).then_some(*node);
@@ -129,7 +132,8 @@ impl Spread {
     }
 }
 
-/// Whether the number of its tasks on each node is what places them, not their data, and no update moves them.
+/// Returns whether the service is placed by task counts alone, not by its data, and is not being
+/// updated.
 fn is_even_wanted(service: &Service) -> bool {
     let placement = &service.spec.task.placement;
     matches!(service.spec.mode, ServiceMode::Replicated { .. })

@@ -1,4 +1,5 @@
-//! Plans against a search through all ways to spread, and what becomes of them on the simulated cluster.
+//! Tests of rebalancing: plans are compared with an exhaustive search, and run on the simulated
+//! cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::testbed::{Testbed, host_port, node, node_id, spec};
 
-/// A service `web` that runs so many tasks on each node.
+/// Creates the service `web` with `counts[i]` running tasks on each node.
 fn lopsided(counts: &[u64], change: impl FnOnce(&mut ServiceSpec)) -> (Testbed, ServiceId) {
     let mut bed = Testbed::new(u128::try_from(counts.len()).unwrap());
     let mut web = spec("web", counts.iter().sum());
@@ -66,10 +67,10 @@ fn a_node_that_joined_gets_its_share_with_the_fewest_moves_and_no_gap() {
     assert_eq!(ways(&planned(&bed)), [(1, 3), (1, 3)]);
     assert_eq!(each(&bed, web), [4, 3], "a plan alone moves nothing");
     carry_out(&mut bed);
-    assert!(planned(&bed).is_empty(), "what moves already is not planned again");
+    assert!(planned(&bed).is_empty(), "a service that is already moving is not planned again");
     bed.settle_checked(|bed| {
         assert!(serving(bed, web) >= 7);
-        assert!(bed.wanted(web).len() <= 8, "one at a time, as the update's parallelism says");
+        assert!(bed.wanted(web).len() <= 8, "one at a time, matching the update parallelism");
     });
     assert_eq!(each(&bed, web), [2, 3, 2]);
     assert!(planned(&bed).is_empty());
@@ -183,12 +184,12 @@ fn room_that_another_service_frees_is_used_for_a_rebalance() {
     assert_eq!(each(&bed, web), [2, 1]);
 }
 
-/// Whether no move would even out anything: `least` has room for the next one, or not.
+/// Returns whether no move to a node with free capacity would improve the balance.
 fn is_even(counts: &[u64], caps: &[u64]) -> bool {
     counts.iter().all(|most| counts.iter().zip(caps).all(|(least, cap)| *most < least + 2 || least >= cap))
 }
 
-/// The fewest moves to an even spread, by trying all spreads.
+/// Returns the fewest moves that reach an even spread, by exhaustive search.
 fn fewest(counts: &[u64], caps: &[u64]) -> u64 {
     fn all(left: u64, caps: &[u64]) -> Vec<Vec<u64>> {
         let [cap, rest @ ..] = caps else { return if left == 0 { vec![Vec::new()] } else { Vec::new() } };
@@ -239,6 +240,6 @@ proptest! {
         prop_assert!(is_even(&after, &caps), "{after:?}");
         prop_assert_eq!(planned(&bed), []);
         let made = bed.events.iter().filter(|event| event.kind == EventKind::Created && matches!(event.object, Object::Task(_))).count();
-        prop_assert_eq!((made - total) as u64, least, "each move makes one task");
+        prop_assert_eq!((made - total) as u64, least, "each move creates one task");
     }
 }

@@ -1,23 +1,26 @@
-//! The arithmetic of restarts: whether a task that ended gets a successor, and when. Pure numbers, no view.
+//! Restart policy calculations: whether a finished task is restarted, and when. Independent of the
+//! cluster state.
 //!
-//! Fields and defaults are swarm's, plus a delay that doubles with each failure in a row up to a cap. A failure
-//! counter lives in the task, so that a new leader continues where the old one was. Whatever the policy says, a loop is slowed until it
-//! costs less than one log write a second.
+//! The fields and defaults are Swarm's, plus exponential backoff up to a cap. The failure count is
+//! stored in the task, so a new leader continues where the old one stopped. Regardless of the
+//! policy, a crash loop is slowed to less than one log write per second.
 
 use std::time::Duration;
 
 use cluster_types::{RestartCondition, RestartPolicy, Task, TaskState, Timestamp};
 
-/// A task that ran for at least this long was healthy: what ends it later is a first failure again.
+/// A task that ran for at least this long was healthy, so its exit counts as a first failure again.
 pub(crate) const STEADY: Duration = Duration::from_secs(10);
-/// From the second failure in a row on, a policy without a delay waits at least this long: a crash loop must not flood the log.
+/// The minimum delay from the second consecutive failure on, so that a crash loop cannot flood the
+/// log.
 pub(crate) const LOOP_DELAY: Duration = Duration::from_secs(1);
-/// That wait doubles too, to at least this: a task that fails at once costs up to eight log writes, for its making, placing, and reports.
+/// The minimum delay doubles too, up to at least this value. A task that fails immediately costs up
+/// to eight log writes for its creation, scheduling and reports.
 const LOOP_DELAY_CAP: Duration = Duration::from_secs(8);
-/// The share of a delay that chance adds at most: one part in this many.
+/// Jitter adds at most the delay divided by this number.
 const JITTER_PARTS: u32 = 10;
 
-/// Whether the policy wants a successor for a task that ended in this state.
+/// Returns whether the policy restarts a task that finished in this state.
 pub(crate) fn wants_successor(condition: RestartCondition, ended: TaskState) -> bool {
     match condition {
         RestartCondition::Any => true,
@@ -26,7 +29,8 @@ pub(crate) fn wants_successor(condition: RestartCondition, ended: TaskState) -> 
     }
 }
 
-/// How many failures in a row the slot has now that this task ended. Times are those of the leader's entries: clocks of nodes may be wrong.
+/// Returns the slot's number of consecutive failures, including this task. Uses the leader's
+/// timestamps, because node clocks may be wrong.
 pub(crate) fn failures_after(policy: &RestartPolicy, ended: &Task) -> u32 {
     let started = ended.meta.created.plus(most_delay(policy, ended.failures));
     let lived = ended.meta.updated.since(started);
@@ -34,8 +38,8 @@ pub(crate) fn failures_after(policy: &RestartPolicy, ended: &Task) -> u32 {
     if ran && lived >= STEADY.max(policy.delay.saturating_mul(2)) { 1 } else { ended.failures.saturating_add(1) }
 }
 
-/// The delay before the restart after `failures` failures in a row, without chance: `delay * 2^(failures - 1)` capped by the policy, and no
-/// less than a crash loop takes.
+/// Returns the delay after `failures` consecutive failures, without jitter:
+/// `delay * 2^(failures - 1)`, capped by the policy, and no less than the crash loop minimum.
 pub(crate) fn delay(policy: &RestartPolicy, failures: u32) -> Duration {
     let growth = |first: Duration, doublings: u32| first.saturating_mul(2_u32.saturating_pow(doublings.min(31)));
     let wished = growth(policy.delay, failures.saturating_sub(1));
@@ -44,29 +48,30 @@ pub(crate) fn delay(policy: &RestartPolicy, failures: u32) -> Duration {
     if failures == 0 { Duration::ZERO } else { wished.min(cap).max(least.min(cap.max(LOOP_DELAY_CAP))) }
 }
 
-/// The longest that [`delayed`] may make of that delay.
+/// Returns the longest delay that [`restart_time`] can produce.
 fn most_delay(policy: &RestartPolicy, failures: u32) -> Duration {
     let delay = delay(policy, failures);
     delay + delay / JITTER_PARTS
 }
 
-/// The moment of the restart: the delay plus up to a tenth by chance, so that slots that failed together do not return together. `None`
-/// is at once.
+/// Returns the restart time, or `None` to restart immediately. Adds up to 10% jitter, so that slots
+/// that failed together do not restart together.
 pub(crate) fn delayed(policy: &RestartPolicy, failures: u32, now: Timestamp, chance: u64) -> Option<Timestamp> {
     let delay = delay(policy, failures);
     let jitter = u64::try_from((delay / JITTER_PARTS).as_millis()).unwrap_or(u64::MAX).saturating_add(1);
     (delay > Duration::ZERO).then(|| now.plus(delay + Duration::from_millis(chance % jitter)))
 }
 
-/// Until when a task that had failed so often still waits. A wait is never longer than the policy may make it: who shortens the delay need
-/// not wait for the old one.
+/// Returns `until` if the task must still wait. A wait longer than the current policy allows is
+/// ignored, so shortening the delay takes effect immediately.
 pub(crate) fn ahead(policy: &RestartPolicy, failures: u32, until: Timestamp, now: Timestamp) -> Option<Timestamp> {
     let wait = until.since(now);
     (wait > Duration::ZERO && wait <= most_delay(policy, failures)).then_some(until)
 }
 
-/// How many restarts of one slot's spec count at `now`: the tasks made within the window, but for the very first, which is no restart.
-/// `created` are the times at which the slot's tasks of that spec were made, in any order.
+/// Returns the number of restarts that count at `now`: the tasks created within the window, except
+/// the very first, which is not a restart. `created` holds the creation times of the slot's tasks
+/// of one spec, in any order.
 pub(crate) fn attempts(window: Duration, now: Timestamp, created: &[Timestamp]) -> u64 {
     let Some(first) = created.iter().min() else { return 0 };
     let counts = |at: &&Timestamp| window.is_zero() || now.since(**at) < window;

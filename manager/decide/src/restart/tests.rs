@@ -1,4 +1,4 @@
-//! Restarts on the simulated cluster.
+//! Tests of restarts on the simulated cluster.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,7 +20,7 @@ fn with_restart(change: impl FnOnce(&mut RestartPolicy)) -> (Testbed, ServiceId)
     (bed, web)
 }
 
-/// Ends the only task of a service that is wanted, and lets the cluster settle.
+/// Ends the service's only wanted task and lets the cluster converge.
 fn end(bed: &mut Testbed, web: ServiceId, state: TaskState) {
     bed.end(bed.wanted(web)[0].id, state);
     bed.settle();
@@ -88,7 +88,8 @@ fn a_crash_loop_goes_on_counting_on_another_node() {
     assert_eq!(bed.wanted(web)[0].failures, 2);
 }
 
-/// The stamp of a leader whose clock was an hour ahead, or before the clock was set back: nobody waits an hour for five seconds.
+/// The timestamp comes from a leader whose clock was an hour ahead, or the clock was set back. A
+/// five-second delay must not become an hour.
 #[test]
 fn a_wait_is_no_longer_than_the_policy_has_it_though_the_clock_goes_back() {
     for is_job in [false, true] {
@@ -118,7 +119,7 @@ fn a_wait_is_no_longer_than_the_policy_has_it_though_the_clock_goes_back() {
 }
 
 proptest! {
-    /// Each successor starts no earlier than the delay after the end, though the leader changes at any pass.
+    /// No replacement starts before the delay has passed, even if the leader changes at any pass.
     #[test]
     fn the_delay_is_honoured_across_leaders(delay in 0_u64..8_000, ends in 1_u32..5, elections: u64) {
         let (mut bed, web) = with_restart(|policy| policy.delay = Duration::from_millis(delay));
@@ -134,7 +135,7 @@ proptest! {
                 prop_assert!(passes < 10_000);
                 let plan = bed.pass();
                 if !bed.agents() && plan.changes.is_empty() {
-                    bed.now = bed.wake_at.expect("a delay runs");
+                    bed.now = bed.wake_at.expect("a delay is pending");
                 }
             }
             let least = Duration::from_millis(delay) * 2_u32.pow(failures - 1);
@@ -143,7 +144,7 @@ proptest! {
     }
 }
 
-/// Ways for a task to fail at once.
+/// Generates restart policies that restart a failed task.
 fn any_policy() -> impl Strategy<Value = RestartPolicy> {
     let condition = prop::sample::select(vec![RestartCondition::Any, RestartCondition::OnFailure]);
     let millis = || prop_oneof![Just(0_u64), 0_u64..2_000, 0_u64..20_000];
@@ -159,7 +160,8 @@ fn any_policy() -> impl Strategy<Value = RestartPolicy> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases / 4, ..ProptestConfig::default() })]
 
-    /// Plans and reports together, by any policy, after the first few restarts; and what is kept of them is bounded.
+    /// For any policy, plans and reports together average at most one write per second, and the
+    /// number of task records is bounded.
     #[test]
     fn a_crash_loop_costs_at_most_a_write_a_second(policy in any_policy(), is_missing: bool, is_job: bool) {
         let mut bed = Testbed::new(2);
@@ -188,7 +190,8 @@ proptest! {
     }
 }
 
-/// A successor prepares its image while it waits. When that fails at once, the next one still comes no sooner than this one was to start.
+/// A replacement pulls its image during its delay. If the pull fails immediately, the next task is
+/// still not created before the delay ends.
 #[test]
 fn a_task_that_is_rejected_while_it_waits_is_not_replaced_before_its_time() {
     let mut bed = Testbed::new(2);

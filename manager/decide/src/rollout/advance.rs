@@ -1,4 +1,5 @@
-//! How many places an update takes on next, and when it has come to its end or to the end of its canaries.
+//! Determines the size of an update's next batch, and detects the end of the update or of its
+//! canary stage.
 
 use cluster_types::{FailureAction, Service, Timestamp, UpdateConfig, UpdateState, UpdateStatus, bug};
 
@@ -7,7 +8,7 @@ use super::verdict::noun;
 use super::{explain, replace};
 use crate::draft::Draft;
 
-/// The number of places to take on now, and the status as it is then.
+/// Returns the number of slots to start updating now, and updates the status accordingly.
 pub(super) fn batch(
     draft: &mut Draft<'_>,
     service: &Service,
@@ -32,7 +33,7 @@ pub(super) fn batch(
     batch
 }
 
-/// How many more places may be taken on before the canaries are promoted.
+/// Returns how many more slots may be updated before the canaries are promoted.
 fn canary_room(config: UpdateConfig, status: &UpdateStatus, survey: &Survey<'_>) -> usize {
     if config.canary == 0 || status.promoted || status.state.is_rollback() {
         return usize::MAX;
@@ -40,7 +41,8 @@ fn canary_room(config: UpdateConfig, status: &UpdateStatus, survey: &Survey<'_>)
     usize::try_from(config.canary.saturating_sub(survey.taken)).unwrap_or(usize::MAX)
 }
 
-/// How many places may be taken on now. With a delay, a batch begins when the one before has ended and the delay is over.
+/// Returns how many slots may start updating now. With a delay, a batch starts once the previous
+/// batch has finished and the delay has passed.
 fn seats(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus, survey: &Survey<'_>) -> usize {
     if bug!(ParallelismIgnored) {
         return usize::MAX;
@@ -59,9 +61,10 @@ fn seats(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, status:
     }
 }
 
-/// How many more places may be taken on until the first batch has been judged: a release that dies after some seconds costs no more than
-/// that. Each of its tasks must have served for the monitor period, or be healthy by its checks. There is no limit once that is over, nor
-/// where nothing would follow from a failure, nor on the way back to what has run before.
+/// Returns how many more slots may be updated until the first batch has proved itself, so that a
+/// release that crashes after a few seconds costs only one batch. Each task of the batch must serve
+/// for the monitor period or pass its health checks. There is no limit after that, if the failure
+/// action is `continue`, or during a rollback.
 fn first_batch(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus, survey: &Survey<'_>) -> usize {
     let is_judged = status.proven || status.state.is_rollback() || config.failure_action == FailureAction::Continue;
     if is_judged || config.parallelism == 0 {
@@ -83,7 +86,8 @@ fn first_batch(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, s
     }
 }
 
-/// Nothing is left to take on: once the last monitor period is over, that is the end, or the canaries wait for their user.
+/// Handles an update with no slots left to start. After the last monitor period, the update
+/// completes or its canaries wait for promotion.
 fn rest(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus, survey: &Survey<'_>) {
     if status.state == UpdateState::Canary && !survey.stale.is_empty() {
         return;
@@ -93,8 +97,8 @@ fn rest(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, status: 
         None if survey.stale.is_empty() => complete(draft.now, draft, service, config, status, survey),
         None => {
             status.state = UpdateState::Canary;
-            let next = if config.judge.is_some() && status.verdict.is_none() { "judged" } else { "promoted" };
-            status.message = format!("{} of {} places are updated: waiting to be {next}", survey.taken, status.places);
+            let next = if config.judge.is_some() && status.verdict.is_none() { "analyzed" } else { "promoted" };
+            status.message = format!("{} of {} tasks updated: waiting to be {next}", survey.taken, status.places);
         }
     }
 }
@@ -102,7 +106,7 @@ fn rest(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, status: 
 fn complete(now: Timestamp, draft: &Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus, survey: &Survey<'_>) {
     let shortfall = survey.lost.first().map(|task| {
         let (lost, name) = (survey.lost.len(), task.name(&service.spec.name));
-        format!(", but {lost} of {} places do not run it, such as {name}", status.places.max(1))
+        format!(", but {lost} of {} tasks are not running the target version, such as {name}", status.places.max(1))
     });
     let order = replace::why_stop_first(draft, service, config).map(|why| format!("; old tasks stopped first, because {why}"));
     let cause = Some(&service.author.message).filter(|why| status.state.is_rollback() && !why.is_empty()).map(|why| format!(": {why}"));
@@ -113,7 +117,8 @@ fn complete(now: Timestamp, draft: &Draft<'_>, service: &Service, config: Update
     (status.completed, status.not_before) = (Some(now), None);
 }
 
-/// Says once that the wished order is not kept.
+/// Adds a note to the status message, once, if start-first order is not possible. The stored
+/// message is searched for the note, so its text must not change.
 fn say_order(draft: &Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus) {
     const WORDS: &str = "; old tasks stop first, because ";
     match replace::why_stop_first(draft, service, config) {

@@ -1,4 +1,5 @@
-//! Which status the rollout goes on from: the one that is stored, the same for a spec that changes no template, or a new one.
+//! Determines the status that a rollout continues from: the stored status, the stored status with a
+//! new target if the task template is unchanged, or a new status.
 
 use std::sync::Arc;
 
@@ -7,20 +8,21 @@ use cluster_types::{Service, ServiceSpec, UpdateState, UpdateStatus, Version};
 use super::stale;
 use crate::draft::Draft;
 
-/// A status, and how it came about.
+/// An update status and the condition under which it takes effect.
 pub(super) struct Course {
     pub(super) status: UpdateStatus,
     pub(super) kind: Kind,
 }
 
-/// Whether a status takes effect.
+/// The condition under which a status takes effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// It goes on, or stands still.
+    /// The update is already running or paused.
     Ongoing,
-    /// The target is another, and the one before was not reached: even when nothing is to be replaced, its end is to be said.
+    /// The update supersedes an unfinished one. Its completion must be reported even if no task
+    /// needs replacing.
     TakesOver,
-    /// It begins only if there is something to replace.
+    /// The update starts only if a task needs replacing.
     IfStale,
 }
 
@@ -40,7 +42,8 @@ impl Course {
             let kind = if update.state.is_completed() { Kind::IfStale } else { Kind::TakesOver };
             return Self { status: begun(draft, service), kind };
         }
-        // Scaling and the like: what is done stays done, what is paused stays paused.
+        // After scaling or a similar change, a completed update stays completed and a paused update
+        // stays paused.
         let same = UpdateStatus { target: service.spec_version, ..update.clone() };
         match update.state.is_completed() {
             true => Self { status: again(draft, same), kind: Kind::IfStale },
@@ -49,7 +52,7 @@ impl Course {
     }
 }
 
-/// A new update. What failed before it began is not its affair.
+/// Returns the status of a new update. Earlier failures do not count against it.
 fn begun(draft: &Draft<'_>, service: &Service) -> UpdateStatus {
     let index = draft.view.index();
     UpdateStatus {
@@ -67,7 +70,8 @@ fn begun(draft: &Draft<'_>, service: &Service) -> UpdateStatus {
     }
 }
 
-/// The same update once more: places have turned up that it could not reach, such as those of nodes that took no tasks.
+/// Reopens a completed update for slots that it could not reach earlier, such as those on nodes
+/// that were unavailable.
 fn again(draft: &Draft<'_>, update: UpdateStatus) -> UpdateStatus {
     let index = draft.view.index();
     let (state, message) = match update.state.is_rollback() {
@@ -90,7 +94,8 @@ fn again(draft: &Draft<'_>, update: UpdateStatus) -> UpdateStatus {
     }
 }
 
-/// The last spec that ran everywhere. An update that did not end has not replaced it; what a rollback returns to is taken for good.
+/// Returns the last spec that ran everywhere. An unfinished update does not change it, and a
+/// rollback's target counts as good.
 fn base(draft: &Draft<'_>, service: &Service) -> Version {
     let in_force = match &service.update {
         Some(update) if !update.state.is_completed() && !update.state.is_rollback() => return update.base,
@@ -102,7 +107,7 @@ fn base(draft: &Draft<'_>, service: &Service) -> Version {
     before.into_iter().find(|version| is_alike(draft, service, *version, spec)).unwrap_or_default()
 }
 
-/// Whether the tasks of another version of the service's spec would be the same.
+/// Returns whether another version of the service's spec produces the same tasks.
 fn is_alike(draft: &Draft<'_>, service: &Service, version: Version, spec: &Arc<ServiceSpec>) -> bool {
     draft.view.spec(service.id, version).is_some_and(|other| stale::is_same_template(other, spec))
 }

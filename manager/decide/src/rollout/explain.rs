@@ -1,4 +1,5 @@
-//! What an update says of the tasks that hold it: which, where, and why.
+//! Builds the status messages that explain which task is blocking an update, on which node, and
+//! why.
 
 use std::time::Duration;
 
@@ -6,22 +7,24 @@ use cluster_types::{Service, Task, TaskState, limits};
 
 use crate::draft::Draft;
 
-/// How a task of the update failed: `web.2 failed 3 s after its start on node-2: exit code 1 (last output: …)`.
+/// Describes a task's failure:
+/// `web.2 failed 3 s after starting on node-2: exit code 1 (last output: …)`.
 pub(super) fn failure(draft: &Draft<'_>, service: &Service, task: &Task) -> String {
     let (name, place) = (task.name(&service.spec.name), place(draft, task));
     let lived = task.life.ended.zip(task.life.ran).map(|(ended, ran)| ended.since(ran));
     let has_run = task.status.container.as_ref().is_some_and(|container| container.exit_code.is_some());
-    let verb = if task.status.state == TaskState::Complete { "ended" } else { "failed" };
+    let verb = if task.status.state == TaskState::Complete { "exited" } else { "failed" };
     let what = match lived {
-        Some(lived) => format!("{verb} {} after its start{place}", time(lived)),
-        None if has_run => format!("{verb} at its start{place}"),
+        Some(lived) => format!("{verb} {} after starting{place}", time(lived)),
+        None if has_run => format!("{verb} on startup{place}"),
         None => format!("could not start{place}"),
     };
     let output = last_line(task).map(|line| format!(" (last output: {line})")).unwrap_or_default();
     cut(format!("{name} {what}: {}{output}", reason(task)))
 }
 
-/// What a task waits for: `no progress for 600 s: web.2 is pending: no suitable node: …`.
+/// Describes a task that is not making progress:
+/// `no progress for 600 s: web.2 is pending: no suitable node: …`.
 pub(super) fn delay(draft: &Draft<'_>, service: &Service, task: &Task, waited: Duration) -> String {
     let (name, place) = (task.name(&service.spec.name), place(draft, task));
     let state = if service.why_unplaced(task).is_some() { TaskState::Pending } else { task.status.state };
@@ -33,7 +36,7 @@ pub(super) fn delay(draft: &Draft<'_>, service: &Service, task: &Task, waited: D
     cut(format!("no progress for {}: {name} is {what}{place}{why}", time(waited)))
 }
 
-/// A text that fits where a user's message to a change fits.
+/// Truncates text to the length allowed for a change's message.
 pub(super) fn cut(mut text: String) -> String {
     let ellipsis = "…";
     if text.len() > limits::NOTE_BYTES {
@@ -65,12 +68,12 @@ fn last_line(task: &Task) -> Option<String> {
     task.status.output.as_deref()?.lines().rev().map(clean).find(|line| !line.is_empty())
 }
 
-/// One line without control characters.
+/// Trims the text and replaces control characters with spaces.
 fn clean(text: &str) -> String {
     text.trim().chars().map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
-/// Whole seconds, or milliseconds below one.
+/// Formats a duration in whole seconds, or in milliseconds if it is less than a second.
 fn time(time: Duration) -> String {
     if time < Duration::from_secs(1) { format!("{} ms", time.as_millis()) } else { format!("{} s", time.as_secs()) }
 }

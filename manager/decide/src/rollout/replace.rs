@@ -1,4 +1,5 @@
-//! One place of an update: the old task goes, the new one comes, in which order, and how long one waits for the other.
+//! Replaces the task of one slot during an update: the order of stopping and starting, and how long
+//! one task waits for the other.
 
 use std::sync::Arc;
 
@@ -11,9 +12,10 @@ use crate::draft::{Draft, NewTask};
 use crate::slots::{Place, Slot, Slots};
 use crate::{enforce, schedule, stopping};
 
-/// Takes a place on. With start-first the old task stays until the new one serves. With stop-first it stays until the new one is
-/// prepared, so that an image that cannot be had costs nothing. Where a new task failed beside it once and was borne, the old one goes
-/// first.
+/// Starts updating a slot. With start-first, the old task stays until the new one serves traffic.
+/// With stop-first, it stays until the new one is prepared, so an unavailable image causes no
+/// downtime. If a new task already failed in this slot and the failure was tolerated, the old task
+/// stops first.
 pub(super) fn replace(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, place: &StalePlace<'_>) {
     let slot = place.slot;
     let Place { slot: number, node } = slot.place();
@@ -22,26 +24,27 @@ pub(super) fn replace(draft: &mut Draft<'_>, service: &Service, config: UpdateCo
         draft.stop(task);
     }
     let starts_first = runs.is_some() && config.order == UpdateOrder::StartFirst && why_stop_first(draft, service, config).is_none();
-    // One on a node that is lost is still wanted, though it may not run.
+    // A task on a lost node is still wanted, although it may not be running.
     let waits = !starts_first && (runs.is_some() || slot.0.iter().any(|task| stopping::may_run(draft, task)));
     let desired = if waits { DesiredState::Ready } else { DesiredState::Running };
     draft.create(service, NewTask { slot: number, node, desired, ..NewTask::running() });
 }
 
-/// Why a new task cannot be beside the old one though that is wished: the two would wait for each other for ever.
+/// Returns why start-first order is impossible, in which case the old and new tasks would wait for
+/// each other forever.
 pub(super) fn why_stop_first(draft: &Draft<'_>, service: &Service, config: UpdateConfig) -> Option<String> {
     let (spec, placement) = (&service.spec, &service.spec.task.placement);
     if config.order == UpdateOrder::StopFirst {
         return None;
     }
     if let Some((port, _)) = spec.fixed_host_ports().next() {
-        return Some(format!("a node has host port {port} once"));
+        return Some(format!("only one task per node can use host port {port}"));
     }
     if let Some(volume) = spec.task.container.written_volumes().next() {
-        return Some(format!("volume {} is written by one task at a time", volume.name));
+        return Some(format!("only one task at a time can write to volume {}", volume.name));
     }
     if let Some(other) = spec.task.sidecar_of() {
-        return Some(format!("both would open their ports in the network of service {other}"));
+        return Some(format!("old and new tasks would bind the same ports in the network of service {other}"));
     }
     let ServiceMode::Replicated { replicas } = spec.mode else { return None };
     if placement.max_per_node == 0 {
@@ -50,31 +53,32 @@ pub(super) fn why_stop_first(draft: &Draft<'_>, service: &Service, config: Updat
     let takes = |node: &&Arc<Node>| node.takes_tasks() && constraint::belongs(node, placement);
     let nodes = u64::try_from(draft.nodes().filter(takes).count()).unwrap_or(u64::MAX);
     let is_full = nodes.saturating_mul(placement.max_per_node) <= replicas;
-    is_full.then(|| format!("each node has its {} tasks of the service", placement.max_per_node))
+    is_full.then(|| format!("every node has reached the max replicas per node ({})", placement.max_per_node))
 }
 
-/// Whether a new task is only to be prepared until the old one of its place has ended.
+/// Returns whether a new task is held in the `Ready` state until the slot's old task has stopped.
 fn is_held(task: &Task) -> bool {
     task.desired == DesiredState::Ready && task.not_before.is_none() && !task.status.state.is_terminal()
 }
 
-/// The new task of a place that is held, and the old one, while that is wanted.
+/// Returns a slot's held task and its old task, as long as the old task is wanted.
 fn beside<'a>(slot: Slot<'a>) -> Option<(&'a Arc<Task>, &'a Arc<Task>)> {
     let held = slot.wanted().find(|task| is_held(task))?;
     let old = slot.wanted().find(|task| task.id != held.id && !task.status.state.is_terminal())?;
     Some((held, old))
 }
 
-/// Whether a new task waits for nothing but the end of the old one, which was told to stop: no longer than [`stopping`] says, so the
-/// progress deadline does not run.
+/// Returns whether a new task is only waiting for the old task to stop. [`stopping`] limits that
+/// wait, so the progress deadline does not apply.
 pub(super) fn waits_for_end(slot: Slot<'_>, task: &Task) -> bool {
     is_held(task) && beside(slot).is_none()
 }
 
-/// Tells the old tasks to stop whose new one is prepared, and those without whose end the new one finds no room, as far as there are seats:
-/// places that were given up may all come to life at once. A new one of an update that was overtaken is not waited for.
+/// Stops the old tasks whose replacement is prepared or needs their capacity. It stays within the
+/// parallelism, because slots that timed out may all become ready at once. New tasks of a
+/// superseded update are stopped instead.
 pub(super) fn hand_over(draft: &mut Draft<'_>, service: &Service, status: &UpdateStatus, staleness: &mut Staleness, slots: &Slots) {
-    // What this pass has changed already is for the next one.
+    // Leave tasks that this pass has already changed to the next pass.
     let pairs = slots.iter().filter_map(beside).filter(|(new, old)| !draft.changes(new.id) && !draft.changes(old.id));
     let (overtaken, current): (Vec<_>, Vec<_>) = pairs.partition(|(new, _)| staleness.is_stale(draft, new));
     overtaken.into_iter().for_each(|(new, _)| draft.stop(new));
@@ -90,7 +94,8 @@ pub(super) fn hand_over(draft: &mut Draft<'_>, service: &Service, status: &Updat
     }
 }
 
-/// Whether nothing runs in a place since an update stopped what did. Once that is given up, it keeps no seat.
+/// Returns whether a slot has had no running task since an update stopped its old task. A slot that
+/// timed out no longer counts.
 fn is_down(draft: &Draft<'_>, status: &UpdateStatus, slot: Slot<'_>) -> bool {
     let new = slot.newest();
     let is_coming = new.is_wanted() && new.status.state < TaskState::Running;
@@ -103,17 +108,20 @@ fn is_down(draft: &Draft<'_>, status: &UpdateStatus, slot: Slot<'_>) -> bool {
         })
 }
 
-/// While an update stands still its old tasks go on alone: one that crashes, or whose node is drained, is followed by one like it.
+/// Cancels the held tasks of a paused update. The old tasks keep running, and any that crash or are
+/// drained are replaced with the same spec.
 pub(super) fn take_back(draft: &mut Draft<'_>, slots: &Slots) {
     for (new, _) in slots.iter().filter_map(beside) {
         draft.stop(new);
     }
 }
 
-/// Lets a held task run once no other task of its place is left, or the last one has had its time to stop. Whether it did.
+/// Starts a held task once the slot's other tasks have stopped or their stop timeout has expired.
+/// Returns whether it started one.
 pub(super) fn release_held(draft: &mut Draft<'_>, service: &Service, slot: Slot<'_>) -> bool {
     let Some(held) = slot.wanted().find(|task| is_held(task)).filter(|_| beside(slot).is_none()) else { return false };
-    // A node that is called down may hear that this one is to run, while nobody hears that the other one there still does.
+    // A node marked down could receive the order to start this task, while the managers cannot see
+    // that the old task is still running there.
     if held.node.is_some_and(|node| enforce::is_lost(draft.node(node))) {
         return false;
     }

@@ -1,9 +1,10 @@
-//! Whether a task must be replaced because its service's spec changed since it was made.
+//! Determines whether a task must be replaced because its service's spec has changed.
 //!
-//! What the container is made from counts: the container with its health checks, its resources, networks and host ports, and the counter
-//! of forced updates. Changed constraints count only when the task's node does not meet them; preferences, affinities and the ranking are
-//! for tasks that have no node yet. Restart policy, update and rollback config, what happens when a node is lost, labels of the service, the
-//! number of replicas, ingress ports, aliases and how its name is answered need no new task.
+//! A change to the container (including health checks), resources, networks, host ports or the
+//! force-update counter requires a new task. Changed constraints do so only if the task's node does
+//! not satisfy them. Preferences, affinities and ranking affect only unscheduled tasks. The restart
+//! policy, update and rollback config, node-loss policy, service labels, replica count, ingress
+//! ports, aliases and endpoint mode need no new task.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use cluster_types::{Service, ServiceSpec, Task, Version};
 use crate::constraint;
 use crate::draft::Draft;
 
-/// Judges the tasks of one service; each older spec is compared once.
+/// Checks the tasks of one service for staleness. Each older spec is compared only once.
 pub(crate) struct Staleness {
     spec: Arc<ServiceSpec>,
     version: Version,
@@ -35,7 +36,8 @@ impl Staleness {
         differs || self.misplaced(draft, task)
     }
 
-    /// A task that waits for a node goes by the constraints that it was made with, so changed ones make another task.
+    /// Returns whether a task violates the current placement. An unscheduled task uses the
+    /// placement that it was created with, so any change to that requires a new task.
     fn misplaced(&self, draft: &Draft<'_>, task: &Task) -> bool {
         let placement = &self.spec.task.placement;
         match task.node.and_then(|node| draft.node(node)) {
@@ -45,7 +47,8 @@ impl Staleness {
     }
 }
 
-/// Whether two specs ask for the same tasks in the same places: an update to the one is as good as one to the other.
+/// Returns whether two specs produce the same tasks on the same nodes, so that updating to either
+/// is equivalent.
 pub(super) fn is_same_template(one: &ServiceSpec, other: &ServiceSpec) -> bool {
     let (here, there) = (&one.task.placement, &other.task.placement);
     !needs_restart(one, other)
@@ -54,7 +57,7 @@ pub(super) fn is_same_template(one: &ServiceSpec, other: &ServiceSpec) -> bool {
         && here.platforms == there.platforms
 }
 
-/// Whether the tasks of the old spec must be replaced to run the new one.
+/// Returns whether tasks of the old spec must be replaced to run the new spec.
 pub(crate) fn needs_restart(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     let (before, after) = (&old.task, &new.task);
     before.container != after.container

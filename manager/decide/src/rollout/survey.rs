@@ -1,4 +1,5 @@
-//! The places of a service as its update sees them. Called once a pass with each place; stops the old tasks of places whose new one serves.
+//! Classifies a service's slots by their update state, once per pass. Also stops the old tasks of
+//! slots whose new task serves traffic.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,27 +11,29 @@ use super::stale::Staleness;
 use crate::draft::Draft;
 use crate::slots::Slot;
 
-/// What is found.
+/// The update states of a service's slots.
 pub(super) struct Survey<'a> {
-    /// Places with tasks of an older spec only.
+    /// Slots that have only outdated tasks.
     pub(super) stale: Vec<StalePlace<'a>>,
-    /// The tasks of places in flight, which do not serve yet: new ones, and those of an update that was overtaken on nodes that are closed.
+    /// The tasks of in-flight slots that do not serve traffic yet: new tasks, and tasks of a
+    /// superseded update on unavailable nodes.
     pub(super) waiting: Vec<Arc<Task>>,
-    /// The first of them that nothing but itself holds up: it has until the progress deadline.
+    /// The first waiting task that is not blocked by its old task. The progress deadline applies to
+    /// it.
     pub(super) pressed: Option<Arc<Task>>,
-    /// The new tasks of places that are no longer waited for: they failed, or were given up.
+    /// New tasks that are no longer waited for, because they failed or timed out.
     pub(super) lost: Vec<Arc<Task>>,
-    /// First failures of places, not yet counted, in the order of their ends.
+    /// The first failure of each slot, if not yet counted, in order of exit.
     pub(super) failures: Vec<Arc<Task>>,
-    /// The log index up to which failures have been looked at.
+    /// The log index up to which failures have been counted.
     pub(super) counted: Version,
-    /// How many places have a task of the update.
+    /// The number of slots that have a task of this update.
     pub(super) taken: u64,
-    /// When the last monitor period ends, if it has not.
+    /// The end of the last monitor period, if it is in the future.
     pub(super) watched_until: Option<Timestamp>,
-    /// The same of the tasks that no check calls healthy.
+    /// Like `watched_until`, but only for tasks without health checks.
     pub(super) unproven_until: Option<Timestamp>,
-    /// When a place last got its new task to serve.
+    /// The last time that a slot's new task started serving.
     pub(super) progressed: Timestamp,
     config: UpdateConfig,
     base: Version,
@@ -39,10 +42,10 @@ pub(super) struct Survey<'a> {
     given_up: Timestamp,
 }
 
-/// A place that waits to be updated.
+/// A slot that is waiting to be updated.
 pub(super) struct StalePlace<'a> {
     pub(super) slot: Slot<'a>,
-    /// Whether a new task was tried beside the old one and failed.
+    /// Whether a new task has already failed alongside the old one.
     pub(super) has_failed: bool,
 }
 
@@ -85,8 +88,9 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// A place with tasks of older specs only. Where its node is closed it cannot be taken on, but may be in flight already: then it keeps the
-    /// newest task that serves, or is waited for.
+    /// Adds a slot that has only outdated tasks. If its node is unavailable, the slot cannot be
+    /// updated but may already be in flight. It then keeps its newest serving task, or is waited
+    /// for.
     fn add_stale(&mut self, draft: &mut Draft<'_>, slot: Slot<'a>, has_failed: bool) {
         if slot.is_filled() && takes_successor(draft, slot) {
             self.stale.push(StalePlace { slot, has_failed });
@@ -107,25 +111,27 @@ impl<'a> Survey<'a> {
         self.waiting.push(Arc::clone(task));
     }
 
-    /// Those that do not run come first, those that failed beside their old task last.
+    /// Sorts the stale slots: those that are not running first, and those with an earlier failure
+    /// last.
     pub(super) fn sort(&mut self) {
         let runs = |slot: Slot<'_>| slot.wanted().any(|task| task.status.state == TaskState::Running);
         self.stale.sort_by_key(|place| (place.has_failed, runs(place.slot), place.slot.place()));
         self.failures.sort_by_key(|task| (task.life.ended_at, task.id));
     }
 
-    /// How many places are still to be reached.
+    /// Returns the number of slots that remain to be updated.
     pub(super) fn open_places(&self) -> u64 {
         u64::try_from(self.stale.len() + self.waiting.len()).unwrap_or(u64::MAX)
     }
 
-    /// A place whose task failed before does not make progress by running for a moment.
+    /// Records a serving task. A slot that failed before does not count as progress just because it
+    /// runs briefly.
     fn serves(&mut self, now: Timestamp, task: &Task, of_update: bool, has_failed: bool) {
         let Some(ran) = task.life.ran.filter(|_| of_update) else { return };
         let until = ran.plus(self.config.monitor);
         if until > now && task.status.state == TaskState::Running {
             self.watched_until = self.watched_until.max(Some(until));
-            // Whoever has checks has said what a good task is, and it is.
+            // A task with health checks has already passed them, so it needs no further proof.
             self.unproven_until = self.unproven_until.max(Some(until).filter(|_| task.status.health.is_none()));
         }
         if !has_failed {
@@ -133,7 +139,8 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// Takes note of a failure that nobody counted. Whether the place has any that is not forgiven.
+    /// Records a slot's first failure if it has not been counted. Returns whether the slot has any
+    /// failure since the update started or resumed.
     fn count_failures(&mut self, draft: &Draft<'_>, staleness: &mut Staleness, slot: Slot<'_>) -> bool {
         let mut first = true;
         for task in slot.0.iter().filter(|task| task.life.ended_at > self.forgiven && task.spec_version > self.base) {
@@ -149,9 +156,11 @@ impl<'a> Survey<'a> {
         !first
     }
 
-    /// Whether the update waits for a task: it took the place of one that a node had, or its place loops through failures since the update
-    /// began, which outlasts the history of what was there before. For a place that never had a node, room may never come: it does not hold
-    /// up the others. What a node had may be as the update wants it: an update that was overtaken stopped it.
+    /// Returns whether the update waits for a task. It does if the task replaces one that was
+    /// scheduled, or if the slot has been crash-looping during the update for longer than the task
+    /// history reaches. A slot that never had a node may never get one, so it does not block the
+    /// others. The replaced task may itself match the current spec, if a superseded update stopped
+    /// it.
     fn is_made_by_update(&self, draft: &Draft<'_>, staleness: &mut Staleness, (slot, newest): (Slot<'_>, &Task)) -> bool {
         let placed = |task: &Task| task.status.state >= TaskState::Assigned;
         let is_new = newest.spec_version > self.base;
@@ -159,15 +168,16 @@ impl<'a> Survey<'a> {
     }
 }
 
-/// Whether a task ended by itself before it had run for the monitor period: also one that could not start, or was done too soon.
+/// Returns whether a task exited on its own before the monitor period ended. This includes failing
+/// to start and completing too soon.
 fn failed_early(task: &Task, monitor: Duration) -> bool {
     let by_itself = matches!(task.status.state, TaskState::Failed | TaskState::Rejected | TaskState::Complete);
     let Some(ended) = task.life.ended.filter(|_| by_itself) else { return false };
     task.life.ran.is_none_or(|ran| ended.since(ran) < monitor && !bug!(MonitorNotCounted))
 }
 
-/// The task of an update that was overtaken, in the place of one that it stopped, if none of its spec has run there yet: the place is down for
-/// as long as its node is closed.
+/// Returns a superseded update's task that replaced a stopped task, if no task of its spec has run
+/// in the slot yet. The slot is down for as long as its node is unavailable.
 fn overtaken<'a>(slot: Slot<'a>) -> Option<&'a Arc<Task>> {
     let newest = slot.wanted().next_back().filter(|task| !task.status.state.is_terminal())?;
     let is_like = |task: &Arc<Task>| task.spec_version == newest.spec_version;
@@ -177,7 +187,8 @@ fn overtaken<'a>(slot: Slot<'a>) -> Option<&'a Arc<Task>> {
     (of_update.is_empty() && before.last().is_some_and(was_stopped)).then_some(newest)
 }
 
-/// The node of a global service's task may be away or closed: it is updated when it takes tasks again.
+/// Returns whether the slot's node accepts tasks. A global service's task on an unavailable node is
+/// updated once the node accepts tasks again.
 fn takes_successor(draft: &Draft<'_>, slot: Slot<'_>) -> bool {
     slot.place().node.is_none_or(|node| draft.node(node).is_some_and(|node| node.takes_tasks()))
 }

@@ -1,4 +1,5 @@
-//! Updates on the simulated cluster: order, parallelism, delay, and what needs a restart.
+//! Tests of updates on the simulated cluster: order, parallelism, delay, and which changes need a
+//! restart.
 
 mod canary;
 mod deadline;
@@ -24,7 +25,8 @@ fn status(bed: &Testbed, service: ServiceId) -> UpdateStatus {
     bed.view().service(service).unwrap().update.clone().unwrap()
 }
 
-/// Takes turns without jumping in time, until something is so. At most 20 minutes.
+/// Alternates passes and agents in small time steps until the condition holds, for at most 20
+/// simulated minutes.
 fn live_until(bed: &mut Testbed, what: impl Fn(&Testbed) -> bool) {
     for _ in 0..12_000 {
         if what(bed) {
@@ -34,10 +36,10 @@ fn live_until(bed: &mut Testbed, what: impl Fn(&Testbed) -> bool) {
         bed.agents();
         bed.advance(Duration::from_millis(100));
     }
-    panic!("it does not come to that");
+    panic!("the condition never holds");
 }
 
-/// Takes turns until an old task is told to stop, of which its node has not heard yet.
+/// Runs until an old task is told to stop, but before its node has acted on that.
 fn pass_until_one_stops(bed: &mut Testbed, service: ServiceId) {
     for _ in 0..20 {
         bed.pass();
@@ -54,7 +56,7 @@ fn state(bed: &Testbed, service: ServiceId) -> Option<UpdateState> {
     bed.view().service(service).unwrap().update.as_ref().map(|update| update.state)
 }
 
-/// A service that runs web:1 on settled nodes.
+/// Creates a converged service that runs `web:1`.
 fn settled(nodes: u128, replicas: u64, change: impl FnOnce(&mut ServiceSpec)) -> (Testbed, ServiceId) {
     let mut bed = Testbed::new(nodes);
     let mut spec = spec("web", replicas);
@@ -64,13 +66,13 @@ fn settled(nodes: u128, replicas: u64, change: impl FnOnce(&mut ServiceSpec)) ->
     (bed, web)
 }
 
-/// The tasks of an image that run.
+/// Returns the running tasks of an image.
 fn running(bed: &Testbed, service: ServiceId, image: &str) -> Vec<Arc<Task>> {
     let runs = |task: &Arc<Task>| task.status.state == TaskState::Running && image_of(bed, task) == image;
     bed.wanted(service).into_iter().filter(runs).collect()
 }
 
-/// A user speaks.
+/// Pauses, resumes or promotes the update, as a user would.
 fn steer(bed: &mut Testbed, service: ServiceId, steer: Steer) {
     let target = bed.view().service(service).unwrap().spec_version;
     bed.apply(vec![Change::Service(service, ServiceStep::Steer(target, steer))]);
@@ -80,7 +82,7 @@ fn image_of(bed: &Testbed, task: &Task) -> String {
     bed.view().spec_of(task).unwrap().task.container.image.clone()
 }
 
-/// Slots that an update has taken on and that do not run its spec yet.
+/// Returns the number of slots that are being updated and do not run the target yet.
 fn in_flight(bed: &Testbed, service: ServiceId, target: &str) -> usize {
     let view = bed.view();
     let replaces = |task: &Task| view.tasks_of_slot(service, task.slot).any(|other| image_of(bed, other) != target);
@@ -137,7 +139,8 @@ fn an_update_leaves_a_service_as_evenly_spread_as_it_was() {
     }
 }
 
-/// On one node with all of its CPUs reserved, or the port taken, no new task has room beside the old one.
+/// With all of the node's CPUs reserved, or the host port taken, the new task does not fit
+/// alongside the old one.
 #[test]
 fn an_old_task_that_is_in_the_way_of_its_successor_stops_first() {
     let (mut bed, web) = settled(1, 2, |spec| spec.task.reservation.nano_cpus = 2_000_000_000);
@@ -154,7 +157,7 @@ fn an_old_task_that_is_in_the_way_of_its_successor_stops_first() {
     assert!(all_run(&bed, agent, "web:2", 2));
 }
 
-/// The update waits for room that only another service can make.
+/// The update needs capacity that only another service can free.
 #[test]
 fn an_update_goes_on_when_another_service_makes_room() {
     let mut bed = Testbed::new(1);
@@ -167,7 +170,7 @@ fn an_update_goes_on_when_another_service_makes_room() {
     bed.settle();
     bed.update(web, |spec| spec.task.reservation.nano_cpus = 3_000_000_000);
     live_until(&mut bed, |bed| bed.now.since(crate::testbed::START) > Duration::from_secs(60));
-    assert_eq!(bed.running(web).len(), 1, "the old task would make too little room");
+    assert_eq!(bed.running(web).len(), 1, "stopping the old task would not free enough capacity");
     bed.remove(ObjectKey::Service(other));
     bed.settle();
     assert_eq!((bed.running(web).len(), state(&bed, web)), (1, Some(UpdateState::Completed)));
@@ -305,8 +308,8 @@ fn a_global_service_is_updated_node_by_node() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
-    /// Whatever the order, sizes and changes of leader: never more than `parallelism` in flight, never more tasks than the surge allows,
-    /// and an end at which all run the new spec.
+    /// For any order, size and leader changes, at most `parallelism` slots are in flight, the surge
+    /// limit holds, and all tasks end up on the new spec.
     #[test]
     fn updates_stay_within_their_parallelism_and_end(
         nodes in 1_u128..5, replicas in 1_usize..9, parallelism in 0_usize..4, delay in 0_u64..3, start_first: bool, elections in any::<u16>(),
@@ -330,7 +333,7 @@ proptest! {
         });
         prop_assert!(all_run(&bed, web, "web:2", replicas));
 
-        // The same with a new leader after some of the passes: it knows nothing but the view.
+        // Repeat with leader changes after some passes. A new leader has only the view.
         image(&mut bed, web, "web:3");
         for round in 0..2_000_u32 {
             if elections >> (round % 16) & 1 == 1 {

@@ -1,4 +1,5 @@
-//! Whether an update has failed: too many of its tasks ended too soon, or none has come to serve for too long; and what follows from it.
+//! Decides whether an update has failed, because too many tasks exited early or none became ready
+//! in time, and applies the failure action.
 
 use cluster_types::{FailureAction, Service, UpdateConfig, UpdateState, UpdateStatus, Version};
 
@@ -6,22 +7,23 @@ use super::explain;
 use super::survey::Survey;
 use crate::draft::Draft;
 
-/// What follows.
+/// The next action of an update.
 pub(super) enum Verdict {
-    /// The next places may be taken on.
+    /// Continue with the next slots.
     GoOn,
-    /// It stands still.
+    /// The update is paused.
     Stop,
-    /// The service goes back to an earlier spec.
+    /// Roll the service back to an earlier spec.
     RollBack {
-        /// That spec.
+        /// The spec to roll back to.
         to: Version,
-        /// The failure that tipped the balance.
+        /// The failure that triggered the rollback.
         why: String,
     },
 }
 
-/// Counts what is new in the survey into the status, and judges it. What is borne is no longer waited for.
+/// Adds new failures to the status and evaluates it. Slots whose failure is tolerated are no longer
+/// waited for.
 pub(super) fn judge(
     draft: &mut Draft<'_>,
     service: &Service,
@@ -41,14 +43,14 @@ pub(super) fn judge(
         FailureAction::Pause | FailureAction::Rollback if is_borne => bear(status, &why),
         FailureAction::Rollback if !status.state.is_rollback() => match way_back(draft, service, status) {
             Some(to) => Verdict::RollBack { to, why },
-            None => pause(status, &format!("{why}; there is no earlier spec to go back to")),
+            None => pause(status, &format!("{why}; there is no earlier revision to roll back to")),
         },
         FailureAction::Pause | FailureAction::Rollback => pause(status, &why),
     }
 }
 
 fn bear(status: &mut UpdateStatus, why: &str) -> Verdict {
-    status.message = format!("{} goes on: {why}", noun(status.state));
+    status.message = format!("{} continues despite a failure: {why}", noun(status.state));
     Verdict::GoOn
 }
 
@@ -58,19 +60,21 @@ fn pause(status: &mut UpdateStatus, why: &str) -> Verdict {
     Verdict::Stop
 }
 
-/// What messages begin with.
+/// Returns the first word of status messages. `UpdateStatus::detail` and the CLI parse these
+/// messages, so their prefixes must not change.
 pub(super) fn noun(state: UpdateState) -> &'static str {
     if state.is_rollback() { "rollback" } else { "update" }
 }
 
-/// Counts the failures that nobody counted. The words for the last of them.
+/// Counts the new failures, and returns a description of the last one.
 fn failure(draft: &Draft<'_>, service: &Service, status: &mut UpdateStatus, survey: &Survey<'_>) -> Option<String> {
     status.counted = status.counted.max(survey.counted);
     status.failed = status.failed.saturating_add(u64::try_from(survey.failures.len()).unwrap_or(u64::MAX));
     survey.failures.last().map(|task| explain::failure(draft, service, task))
 }
 
-/// Past the progress deadline each place that is waited for has failed. The words for the first of them.
+/// Once the progress deadline has passed, counts every waiting slot as failed and returns a
+/// description of the first.
 fn overdue(
     draft: &mut Draft<'_>,
     service: &Service,
@@ -91,7 +95,7 @@ fn overdue(
     Some(why)
 }
 
-/// The spec to go back to, if the history still has it.
+/// Returns the spec to roll back to, if it is still in the history.
 fn way_back(draft: &Draft<'_>, service: &Service, status: &UpdateStatus) -> Option<Version> {
     let is_kept = service.history.iter().any(|revision| revision.spec_version == status.base);
     let spec = draft.view.spec(service.id, status.base).filter(|_| is_kept)?;

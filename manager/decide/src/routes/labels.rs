@@ -1,7 +1,9 @@
-//! Makes routes of `traefik.*` labels of versions 2 and 3, when a service is made or its labels change. Called by the control API.
+//! Converts Traefik v2 and v3 labels (`traefik.*`) to routes when a service is created or its
+//! labels change. Called by the control API.
 //!
-//! Each label becomes part of a route or gets a sentence. What would leave a site more open than its labels say is a problem, and refuses the change;
-//! what is merely without effect here is a note. A cluster that runs a proxy of its own on port 80 or 443 keeps its labels for that one.
+//! Each label either becomes part of a route or is reported. A label that cannot be applied is an
+//! error if ignoring it would leave the site less protected, and a note otherwise. If a service in
+//! the cluster publishes port 80 or 443, the labels are left for that proxy.
 
 mod first;
 mod middleware;
@@ -17,27 +19,28 @@ use cluster_types::{Route, Routing, Scheme, ServiceSpec, stack_of};
 use self::sheet::Sheet;
 use crate::validate::Problem;
 
-/// The names that entry points have in most files.
+/// The conventional entry point names.
 const ENTRY_POINTS: [(&str, Scheme); 4] =
     [("web", Scheme::Http), ("http", Scheme::Http), ("websecure", Scheme::Https), ("https", Scheme::Https)];
-/// Traefik's service that answers nothing, for routers that only redirect or block.
+/// Traefik's no-op service, used by routers that only redirect or block.
 const NOBODY: &str = "noop@internal";
-/// What a router may say that has no effect here. Any other word is mistyped, and may have been meant as a guard.
+/// Router options that are safe to ignore. Any other unknown option may be a mistyped access
+/// control.
 const HARMLESS: [&str; 2] = [".observability.", ".rulesyntax"];
 
-/// What the labels of one service come to.
+/// The result of converting one service's labels.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Read {
-    /// Its routes.
+    /// The routes.
     pub routes: Vec<Route>,
-    /// What its user should know.
+    /// Notes for the user.
     pub notes: Vec<String>,
-    /// Why they cannot be honoured.
+    /// Errors for labels that cannot be applied.
     pub problems: Vec<Problem>,
 }
 
-/// Gives a spec the routes of its labels in the place of those that labels gave it before, and says notes and problems. `stack` has the specs that are
-/// deployed with it, if it is deployed.
+/// Replaces a spec's label-derived routes with those of its current labels, and returns notes and
+/// errors. During a stack deploy, `stack` holds the specs that are deployed with it.
 pub fn honour(view: &View, spec: &mut ServiceSpec, stack: Option<&[ServiceSpec]>) -> (Vec<String>, Vec<Problem>) {
     let sheet = Sheet::of(spec);
     let old = view.service_by_name(&spec.name).filter(|_| stack.is_none());
@@ -50,7 +53,7 @@ pub fn honour(view: &View, spec: &mut ServiceSpec, stack: Option<&[ServiceSpec]>
     let (siblings, strangers): (Vec<_>, Vec<_>) = others.partition(|other| is_sibling(other));
     let siblings = stack.map_or(siblings, |stack| stack.iter().collect());
     if let Some(proxy) = siblings.iter().chain(&strangers).chain([&&*spec]).find(|other| super::takes_port(other).is_some()) {
-        let note = format!("the traefik labels of {} are left to service {}, which publishes port 80 or 443", spec.name, proxy.name);
+        let note = format!("the traefik labels of {} were not converted to routes, because service {} publishes port 80 or 443", spec.name, proxy.name);
         return (vec![note], Vec::new());
     }
     let Read { routes, notes, problems } = read(spec, &siblings, super::routing(view));
@@ -58,12 +61,12 @@ pub fn honour(view: &View, spec: &mut ServiceSpec, stack: Option<&[ServiceSpec]>
     (notes.iter().map(|note| format!("{}: {note}", spec.name)).collect(), problems)
 }
 
-/// What a spec's labels say. Middlewares may be defined by the labels of `siblings`.
+/// Converts a spec's labels. Middlewares may be defined by the labels of `siblings`.
 #[must_use]
 pub fn read(spec: &ServiceSpec, siblings: &[&ServiceSpec], routing: &Routing) -> Read {
     let sheet = Sheet::of(spec);
     if let Some(word) = sheet.get("enable").filter(|word| !["true", "t", "1"].contains(&word.to_lowercase().as_str())) {
-        return Read { notes: vec![format!("traefik.enable={word}: its labels give no route")], ..Read::default() };
+        return Read { notes: vec![format!("traefik.enable={word}: no routes are created from its labels")], ..Read::default() };
     }
     if let Some(problem) = first::refusal(&sheet, &spec.name) {
         return Read { problems: vec![problem], ..Read::default() };
@@ -77,10 +80,10 @@ pub fn read(spec: &ServiceSpec, siblings: &[&ServiceSpec], routing: &Routing) ->
     }
     let (mut read, unread) = (reader.finish(), sheet.unread("").join(", "));
     if read.problems.is_empty() && !unread.is_empty() {
-        read.notes.push(format!("without effect on its routes: {unread}"));
+        read.notes.push(format!("these labels have no effect on routes: {unread}"));
     }
     if read == Read::default() && !sheet.is_empty() {
-        read.notes.push(format!("its labels have no rule: add traefik.http.routers.{}.rule=Host(`example.com`)", spec.name));
+        read.notes.push(format!("its labels define no rule: add traefik.http.routers.{}.rule=Host(`example.com`)", spec.name));
     }
     read.notes.dedup();
     read
@@ -95,10 +98,12 @@ struct Reader<'a> {
     read: Read,
 }
 
-/// How surely a router is for the port of a route. Only a file of Traefik's says whether one without `tls` gets it from its entry point.
+/// How specifically a router targets a route's scheme. Only Traefik's own configuration could tell
+/// whether a router without `tls` gets TLS from its entry point.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Meant {
-    /// For port 443, unless another router is for that alone: many files have one for all entry points that sends clients there.
+    /// Applies to port 443 unless another router is exclusively for it. Many compose files have one
+    /// router on all entry points that redirects to HTTPS.
     Perhaps,
     Too,
     Alone,
@@ -109,11 +114,12 @@ impl Reader<'_> {
         let (sheet, key) = (self.sheet, |rest: &str| format!("http.routers.{name}.{rest}"));
         let service = sheet.get(&key("service"));
         if let Some(own) = service.filter(|service| service.ends_with("@internal") && *service != NOBODY) {
-            self.read.notes.push(format!("router {name} leads to {own}, a page of Traefik itself: there is none, see cluster route ls"));
+            self.read.notes.push(format!("router {name} is ignored: it points to Traefik's built-in service \
+             {own}, which does not exist here; see `cluster route ls`"));
             return Ok(());
         }
-        let text = sheet.get(&key("rule")).ok_or("has no rule: add one like rule=Host(`example.com`)")?;
-        let rule: Rule = text.parse().map_err(|why| format!("its rule cannot be read: {why}"))?;
+        let text = sheet.get(&key("rule")).ok_or("has no rule: add one, such as rule=Host(`example.com`)")?;
+        let rule: Rule = text.parse().map_err(|why| format!("invalid rule: {why}"))?;
         let priority = sheet.number(&key("priority"))?.filter(|priority| *priority > 0).or(u32::try_from(text.len()).ok());
         let mut route = Route { priority, label: Some(name.to_owned()), ..Route::new(Scheme::Http, ANY_HOST) };
         route.rule = (!rule.is_only_hosts()).then(|| text.to_owned());
@@ -135,7 +141,8 @@ impl Reader<'_> {
         }
         if let Some(unknown) = sheet.unread(&key("")).iter().find(|key| !HARMLESS.iter().any(|word| key.contains(word))) {
             return Err(format!(
-                "{unknown} is no label of Traefik's: a router has rule, entrypoints, middlewares, service, priority and tls"
+                "{unknown} is not a known Traefik label: a router supports rule, \
+                 entrypoints, middlewares, service, priority and tls"
             ));
         }
         let yields = (sends_on || sheet.list(&key("entrypoints")).is_empty()) && !self.routing.expand(&route.chain).any(guards);
@@ -151,7 +158,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Of two routers that want the same, the priority decides.
+    /// Collects the routes. If two routers claim the same route, the higher priority wins.
     fn finish(mut self) -> Read {
         if self.made.iter().any(|(route, meant)| (route.scheme, *meant) == (Scheme::Https, Meant::Alone)) {
             self.made.retain(|(_, meant)| *meant != Meant::Perhaps);
@@ -163,7 +170,7 @@ impl Reader<'_> {
                 self.read.routes.push(route.clone());
             } else {
                 self.read.notes.push(format!(
-                    "router {} gets nothing of {}: another one has the same",
+                    "router {} receives no requests for {}: another router has the same route",
                     route.label.as_deref().unwrap_or_default(),
                     route.name()
                 ));
@@ -176,7 +183,8 @@ impl Reader<'_> {
         let key = |rest: &str| format!("http.routers.{router}.{rest}");
         if let Some(options) = self.sheet.get(&key("tls.options")).filter(|options| bare(options) != "default") {
             return Err(format!(
-                "tls.options={options} may ask clients for certificates, which hosts do not; they speak TLS 1.2 and 1.3: take it out"
+                "tls.options={options} is not supported, because it may require client \
+                 certificates: remove it (routes use TLS 1.2 and 1.3)"
             ));
         }
         let has_tls = self.sheet.flag(&key("tls")).unwrap_or_default() | !self.sheet.below(&key("tls.")).is_empty();
@@ -188,23 +196,24 @@ impl Reader<'_> {
                 .get(name)
                 .or(usual)
                 .copied()
-                .ok_or(format!("the entry point `{name}` is not known; if all may come in there: {fix}"))
+                .ok_or(format!("unknown entry point `{name}`: if it may be open to all clients, run `{fix}`"))
         };
         let named: Vec<Scheme> = self.sheet.list(&key("entrypoints")).iter().map(scheme).collect::<Result<_, _>>()?;
         let is_meant = |scheme: &Scheme| if has_tls { *scheme == Scheme::Https } else { named.is_empty() || named.contains(scheme) };
         Ok(Scheme::ALL.into_iter().filter(is_meant).collect())
     }
 
-    /// Where the containers answer, and how.
+    /// Sets the route's container port, protocol and sticky cookie from a Traefik service.
     fn service(&mut self, named: Option<&str>, route: &mut Route) -> Result<(), String> {
         let (sheet, all) = (self.sheet, self.sheet.names("http.services"));
         let name = match (named.map(|name| bare(name).to_lowercase()), all.as_slice()) {
             (Some(name), _) if all.contains(&name) || (all.is_empty() && self.spec.name.ends_with(&name)) => name,
             (Some(name), _) => {
-                return Err(format!("leads to `{name}`, which these labels do not have: a router stands on the service that answers"));
+                return Err(format!("points to `{name}`, which these labels do not define: put the \
+                 router's labels on the service that handles the requests"));
             }
             (None, [] | [_]) => all.concat(),
-            (None, _) => return Err(format!("could lead to {}: say which with service=", all.join(" or "))),
+            (None, _) => return Err(format!("could point to {}: choose one with service=", all.join(" or "))),
         };
         let key = |rest: &str| format!("http.services.{name}.loadbalancer.{rest}");
         route.port = sheet.number(&key("server.port"))?.unwrap_or_else(|| self.likely_port());
@@ -220,7 +229,7 @@ impl Reader<'_> {
     fn likely_port(&mut self) -> u16 {
         let exposed = self.spec.labels.get(EXPOSED_LABEL).and_then(|port| port.parse().ok());
         let port = self.spec.ports.iter().map(|port| port.target).chain(exposed).min().unwrap_or(USUAL_PORT);
-        self.read.notes.push(format!("no label says loadbalancer.server.port: requests go to port {port}"));
+        self.read.notes.push(format!("loadbalancer.server.port is not set: forwarding requests to port {port}"));
         port
     }
 }
@@ -229,7 +238,7 @@ fn guards(middleware: &Middleware) -> bool {
     matches!(middleware, Middleware::BasicAuth(_) | Middleware::ForwardAuth(..) | Middleware::Allow(_) | Middleware::Deny(_))
 }
 
-/// A name without the provider behind its `@`.
+/// Strips the `@provider` suffix from a name.
 fn bare(name: &str) -> &str {
     name.split_once('@').map_or(name, |(name, _)| name)
 }

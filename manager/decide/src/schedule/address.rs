@@ -1,4 +1,5 @@
-//! The addresses that the tasks of one group take with their nodes. Where a node has none for them, another one may.
+//! Allocates addresses for a group of tasks as they are assigned to nodes. If one node cannot get
+//! an address, another may.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +9,10 @@ use cluster_types::{BlockOwner, NetworkId, NodeId, TaskAddress, TaskId, TaskSpec
 use super::demand::Refusal;
 use crate::allocate::pools::{Lack, Pools};
 
-/// Why nodes have no address for a group.
+/// The address allocation error of each node that had one.
 pub(super) type Lacks = BTreeMap<NodeId, Lack>;
 
-/// Where the tasks of a pass get their addresses from, and what they were given.
+/// The address pools of a pass, and the addresses allocated to each task.
 pub(super) struct Source<'a> {
     view: &'a View,
     pools: &'a mut Pools,
@@ -23,22 +24,22 @@ impl<'a> Source<'a> {
         Self { view, pools, given: BTreeMap::new() }
     }
 
-    /// The addresses that a task was given.
+    /// Removes and returns the addresses allocated to a task.
     pub(super) fn given(&mut self, task: TaskId) -> Vec<TaskAddress> {
         self.given.remove(&task).unwrap_or_default()
     }
 }
 
-/// Gives addresses to the tasks of one spec.
+/// Allocates addresses to the tasks of one spec.
 pub(super) struct Addresses<'a, 'b> {
-    /// None where nobody asks for addresses.
+    /// `None` if no addresses are needed.
     source: Option<&'a mut Source<'b>>,
     networks: Vec<NetworkId>,
     lacks: Lacks,
 }
 
 impl<'a, 'b> Addresses<'a, 'b> {
-    /// For the tasks of a spec, unless a network of it is gone.
+    /// Creates the allocator for a spec. Fails if one of its networks no longer exists.
     pub(super) fn of(source: Option<&'a mut Source<'b>>, spec: &TaskSpec) -> Result<Self, Lack> {
         let Some(source) = source else { return Ok(Self { source: None, networks: Vec::new(), lacks: Lacks::new() }) };
         let networks: Vec<NetworkId> = spec.network_ids().collect();
@@ -47,7 +48,7 @@ impl<'a, 'b> Addresses<'a, 'b> {
         Ok(Self { source, networks, lacks: Lacks::new() })
     }
 
-    /// Gives a task its addresses on a node, or says why not.
+    /// Allocates a task's addresses on a node. Returns the reason if that fails.
     pub(super) fn give(&mut self, task: TaskId, node: NodeId) -> Option<Refusal> {
         let source = self.source.as_mut()?;
         match source.pools.take(source.view, self.networks.iter().copied(), BlockOwner::Node(node), task.bits()) {
@@ -63,7 +64,7 @@ impl<'a, 'b> Addresses<'a, 'b> {
         }
     }
 
-    /// The nodes that had none.
+    /// Returns the nodes on which allocation failed.
     pub(super) fn lacks(&self) -> &Lacks {
         &self.lacks
     }

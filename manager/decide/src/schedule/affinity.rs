@@ -1,7 +1,9 @@
-//! What the affinities of a service say of each node, summed by weight.
+//! Computes each node's affinity score for a service: the sum of the weights of the matching
+//! affinities.
 //!
-//! A wish about a service looks at whether that service has a task there now, not at how many; one about a service that does not exist
-//! counts nowhere. A service may name itself: then a node gains or loses when it gets its first task.
+//! A service affinity depends on whether that service has a task on the node, not on how many. An
+//! affinity to a service that does not exist matches no node. A service may name itself, in which
+//! case a node's score changes when it gets its first task.
 
 use std::collections::BTreeSet;
 
@@ -11,25 +13,26 @@ use super::fleet::Fleet;
 use crate::constraint;
 use crate::draft::Draft;
 
-/// The sums.
+/// The affinity scores of all nodes.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Affinities {
-    /// What each node has whatever the service itself does, in the fleet's order; empty when nothing is wished.
+    /// The part of each score that does not depend on the service's own tasks, in node set order.
+    /// Empty if there are no affinities.
     fixed: Vec<i32>,
-    /// What a node has besides, once it has a task of the service itself.
+    /// The score added once a node has a task of the service itself.
     own: i32,
 }
 
-/// Where a service that an affinity names has its tasks.
+/// The nodes that run the service named by an affinity.
 pub(super) enum Company {
-    /// It is the service that is placed.
+    /// The affinity names the service being scheduled.
     Own,
-    /// On these nodes, by their place in the fleet.
+    /// The indexes of the nodes in the node set.
     On(BTreeSet<usize>),
 }
 
 impl Affinities {
-    /// `company` knows the services by their names and ids.
+    /// Computes the scores. `company` looks up a service by name or ID.
     pub(super) fn of(fleet: &mut Fleet, wishes: &[Affinity], company: impl Fn(&Fleet, &str) -> Company) -> Self {
         let mut sums = Self::default();
         if !wishes.is_empty() {
@@ -46,7 +49,7 @@ impl Affinities {
         sums
     }
 
-    /// Nodes with the same value meet a constraint alike.
+    /// Adds a node affinity. The constraint is evaluated once per distinct value.
     fn add_nodes(&mut self, weight: i32, constraint: &Constraint, fleet: &mut Fleet) {
         let column = fleet.column(&constraint.key);
         let meets = |first: &usize| if constraint::holds(&fleet.rooms[*first].node, constraint) { weight } else { 0 };
@@ -63,13 +66,13 @@ impl Affinities {
         }
     }
 
-    /// Of a node that has so many tasks of the service itself.
+    /// Returns the score of a node that has `own` tasks of the service.
     pub(super) fn at(&self, node: usize, own: u32) -> i32 {
         self.fixed.get(node).copied().unwrap_or(0) + if own > 0 { self.own } else { 0 }
     }
 }
 
-/// Where a service is now, what this pass placed included.
+/// Returns the nodes that run a service, including the assignments of this pass.
 pub(super) fn company(draft: &Draft<'_>, fleet: &Fleet, own: ServiceId, reference: &str) -> Company {
     let named = draft.view.service_by_name(reference).map(|service| service.id);
     let Some(id) = named.or_else(|| reference.parse().ok()) else { return Company::On(BTreeSet::new()) };

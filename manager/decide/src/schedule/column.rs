@@ -1,5 +1,6 @@
-//! What the nodes have under one constraint key, each value a number: comparing numbers is cheap, and looking at what a node says of itself
-//! is not. Preferences and affinities read the same columns; the fleet keeps them for a pass.
+//! Interns the nodes' values for one constraint key as numbers, which are much cheaper to compare
+//! than node descriptions. Preferences and affinities share these indexes, which the node set
+//! caches for a pass.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,12 +10,12 @@ use cluster_types::constraint::ConstraintKey;
 use super::fleet::Room;
 use crate::constraint;
 
-/// One key.
+/// The interned values of one key.
 #[derive(Debug, Clone)]
 pub(super) struct Column {
-    /// The number of each node's value, in the fleet's order. Numbers begin at 0.
+    /// The number of each node's value, in node set order. Numbers start at 0.
     pub(super) numbers: Vec<u32>,
-    /// The first node that has each value, by its place in the fleet.
+    /// The index of the first node with each value.
     pub(super) first: Vec<usize>,
 }
 

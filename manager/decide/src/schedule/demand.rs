@@ -1,5 +1,5 @@
-//! What a task asks of a node, and the filters that judge it, in swarm's order. Each filter checks, and explains
-//! with amounts when it refuses.
+//! A task's requirements, and the filters that check nodes against them, in Swarm's order. A filter
+//! that rejects a node gives the reason and the amounts.
 
 use std::fmt;
 
@@ -10,75 +10,75 @@ use super::fleet::Room;
 use super::volumes::Tie;
 use crate::constraint;
 
-/// A port of a host.
+/// A host port and its protocol.
 pub(super) type HostPort = (u16, Protocol);
 
-/// What the tasks of one spec ask of a node.
+/// The requirements that the tasks of one spec have for a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Demand {
     pub(super) reservation: Reservation,
     pub(super) placement: Placement,
     pub(super) ports: Vec<HostPort>,
     pub(super) generic: GenericNeeds,
-    /// What they run.
+    /// The image reference.
     pub(super) image: String,
-    /// The preferences that are keys; validation lets no others in.
+    /// The spread preferences, parsed as keys. Validation rejects any that are not keys.
     pub(super) levels: Vec<ConstraintKey>,
-    /// The volumes that hold the one task that it is about.
+    /// The volume affinities of the one task being scheduled.
     pub(super) ties: Vec<Tie>,
 }
 
-/// Why a node does not take a task.
+/// The reason why a node cannot run a task. Displayed after the node's name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
-    /// It is not there.
+    /// The node is not ready.
     NotReady(NodeState),
-    /// Users closed it for new tasks.
+    /// The node is paused or drained.
     Closed(Availability),
-    /// Too little CPU is free: billionths of a CPU.
+    /// Not enough CPU is free. Amounts are in billionths of a CPU.
     Cpus {
-        /// What is reserved for the task.
+        /// The task's reservation.
         needs: u64,
-        /// What is free.
+        /// The free amount.
         free: u64,
     },
-    /// Too little memory is free: bytes.
+    /// Not enough memory is free. Amounts are in bytes.
     Memory {
-        /// What is reserved for the task.
+        /// The task's reservation.
         needs: u64,
-        /// What is free.
+        /// The free amount.
         free: u64,
     },
-    /// Too few of a generic resource are free.
+    /// Not enough of a generic resource is free.
     Generic {
-        /// Its kind.
+        /// The kind of resource.
         kind: String,
-        /// What the task asks for.
+        /// The requested count.
         needs: u64,
-        /// What is free.
+        /// The free count.
         free: u64,
     },
-    /// It is of another platform than the service is for.
+    /// The service does not support the node's platform.
     Platform(Platform),
-    /// A constraint does not hold.
+    /// A constraint is not satisfied.
     Constraint(Constraint),
-    /// Another task has the port.
+    /// Another task uses the host port.
     Port(u16, Protocol),
-    /// It has as many tasks of the service as are allowed.
+    /// The node has the maximum number of the service's tasks.
     Full(u64),
-    /// A network has no address for it: why.
+    /// No address could be allocated, for the given reason.
     Address(String),
-    /// Another node has a volume of the task.
+    /// One of the task's volumes is on another node.
     Volume {
-        /// Its name.
+        /// The volume's name.
         volume: String,
-        /// Who has it.
+        /// The volume's location, for display.
         place: String,
     },
 }
 
 impl Demand {
-    /// The demand of a service's tasks.
+    /// Returns the requirements of a service's tasks.
     #[must_use]
     pub fn of(spec: &ServiceSpec) -> Self {
         let placement = spec.task.placement.clone();
@@ -93,7 +93,7 @@ impl Demand {
         }
     }
 
-    /// The first filter that refuses the node, which has `count` tasks of the service.
+    /// Returns the first filter failure for a node that has `count` tasks of the service.
     pub(super) fn refusal(&self, room: &Room, count: u32) -> Option<Refusal> {
         self.torn(&room.node)
             .or_else(|| self.closed(&room.node))
@@ -106,7 +106,7 @@ impl Demand {
             .or_else(|| self.is_full(count))
     }
 
-    /// Every filter that refuses the node.
+    /// Returns all filter failures for a node.
     pub(super) fn refusals(&self, room: &Room, count: u32) -> Vec<Refusal> {
         let node = &room.node;
         let unmet = self.placement.constraints.iter().filter(|constraint| !constraint::holds(node, constraint));
@@ -120,7 +120,8 @@ impl Demand {
         all
     }
 
-    /// The first filter that would refuse the node even if it were empty and open. The room is that of an empty node.
+    /// Returns the first filter failure that would remain if the node were empty and active.
+    /// `empty` is the capacity of the empty node.
     pub(super) fn never(&self, empty: &Room) -> Option<Refusal> {
         self.cpus(empty)
             .or_else(|| self.memory(empty))
@@ -129,7 +130,7 @@ impl Demand {
             .or_else(|| self.other_platform(&empty.node))
     }
 
-    /// Most tasks of the demand that an empty node takes.
+    /// Returns how many of these tasks fit on an empty node.
     pub(super) fn most(&self, empty: &Room) -> u64 {
         let per = |needs: u64, free: u64| free.checked_div(needs).unwrap_or(u64::MAX);
         let generic = self.generic.iter().map(|(kind, needs)| per(*needs, empty.free_generic(kind)));
@@ -142,22 +143,23 @@ impl Demand {
         limits.into_iter().chain(generic).min().unwrap_or(u64::MAX)
     }
 
-    /// Whether what does not change while tasks are placed lets the node in.
+    /// Returns whether the node passes the filters that do not change as tasks are assigned.
     pub(super) fn admits(&self, node: &Node) -> bool {
         self.closed(node).is_none() && self.torn(node).is_none() && constraint::belongs(node, &self.placement)
     }
 
-    /// Whether what changes while tasks are placed lets one more in.
+    /// Returns whether one more task passes the filters that change as tasks are assigned.
     pub(super) fn fits(&self, room: &Room, count: u32) -> bool {
         self.fits_but_generic(room, count) && self.fits_generic(room)
     }
 
-    /// Whether the generic resources are there. Dear to ask, so placing asks the best nodes only.
+    /// Returns whether the generic resources are available. This check is expensive, so the
+    /// scheduler runs it only on the best nodes.
     pub(super) fn fits_generic(&self, room: &Room) -> bool {
         self.generic.is_empty() || self.lacks_generic(room).is_none()
     }
 
-    /// The rest of [`Self::fits`].
+    /// Like [`Self::fits`], but ignores generic resources.
     pub(super) fn fits_but_generic(&self, room: &Room, count: u32) -> bool {
         self.reservation.nano_cpus <= room.free.nano_cpus
             && self.reservation.memory <= room.free.memory
@@ -165,7 +167,8 @@ impl Demand {
             && (self.ports.is_empty() || self.port_taken(room).is_none())
     }
 
-    /// Users may have closed the node. One that comes back for its volumes is let in.
+    /// Checks the node's state and availability. A task that returns to its volumes is admitted
+    /// even to a paused or drained node.
     fn closed(&self, node: &Node) -> Option<Refusal> {
         let returns = || !self.ties.is_empty() && self.ties.iter().all(|tie| tie.returns && tie.nodes == [node.id]);
         closed(node).filter(|refusal| !matches!(refusal, Refusal::Closed(_)) || !returns())
@@ -218,21 +221,21 @@ fn closed(node: &Node) -> Option<Refusal> {
 }
 
 impl Refusal {
-    /// The reason without names and amounts, for counting.
+    /// Returns the reason without names or amounts, for grouping.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
             Self::NotReady(_) => "not ready",
-            Self::Closed(_) => "closed for new tasks",
-            Self::Cpus { .. } => "too little CPU free",
-            Self::Memory { .. } => "too little memory free",
-            Self::Generic { .. } => "too little of a generic resource free",
-            Self::Platform(_) => "of another platform",
-            Self::Constraint(_) => "a constraint does not hold",
-            Self::Port(..) => "a host port is taken",
-            Self::Full(_) => "as many tasks as allowed per node",
-            Self::Address(_) => "no address free",
-            Self::Volume { .. } => "another node has a volume",
+            Self::Closed(_) => "paused or drained",
+            Self::Cpus { .. } => "insufficient CPU",
+            Self::Memory { .. } => "insufficient memory",
+            Self::Generic { .. } => "insufficient generic resources",
+            Self::Platform(_) => "unsupported platform",
+            Self::Constraint(_) => "constraint not satisfied",
+            Self::Port(..) => "host port in use",
+            Self::Full(_) => "max replicas per node reached",
+            Self::Address(_) => "no free address",
+            Self::Volume { .. } => "volume on another node",
         }
     }
 }
@@ -240,27 +243,27 @@ impl Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotReady(NodeState::Unknown) => f.write_str("has not come yet"),
+            Self::NotReady(NodeState::Unknown) => f.write_str("has not connected yet"),
             Self::NotReady(NodeState::Disconnected) => f.write_str("is disconnected"),
             Self::NotReady(NodeState::Down) => f.write_str("is down"),
-            Self::NotReady(NodeState::Ready) | Self::Closed(Availability::Active) => f.write_str("takes no tasks"),
+            Self::NotReady(NodeState::Ready) | Self::Closed(Availability::Active) => f.write_str("does not accept tasks"),
             Self::Closed(Availability::Pause) => f.write_str("is paused"),
             Self::Closed(Availability::Drain) => f.write_str("is drained"),
-            Self::Cpus { needs, free } => write!(f, "needs {} CPUs, {} free", Cpus(*needs), Cpus(*free)),
-            Self::Memory { needs, free } => write!(f, "needs {} of memory, {} free", Bytes(*needs), Bytes(*free)),
-            Self::Generic { kind, needs, free } => write!(f, "needs {needs} {kind}, {free} free"),
-            Self::Platform(Platform { os, arch }) if os.is_empty() && arch.is_empty() => f.write_str("has not told its platform"),
-            Self::Platform(Platform { os, arch }) => write!(f, "is {os}/{arch}, for which the service is not made"),
-            Self::Constraint(constraint) => write!(f, "{constraint} does not hold"),
-            Self::Port(port, protocol) => write!(f, "port {port}/{} is taken", protocol.word()),
-            Self::Address(reason) => write!(f, "gets no address: {reason}"),
-            Self::Volume { volume, place } => write!(f, "lacks volume {volume}, which is on {place}"),
-            Self::Full(most) => write!(f, "has {most} tasks of the service, the most allowed per node"),
+            Self::Cpus { needs, free } => write!(f, "has insufficient CPU ({} requested, {} free)", Cpus(*needs), Cpus(*free)),
+            Self::Memory { needs, free } => write!(f, "has insufficient memory ({} requested, {} free)", Bytes(*needs), Bytes(*free)),
+            Self::Generic { kind, needs, free } => write!(f, "has insufficient {kind} ({needs} requested, {free} free)"),
+            Self::Platform(Platform { os, arch }) if os.is_empty() && arch.is_empty() => f.write_str("has not reported its platform"),
+            Self::Platform(Platform { os, arch }) => write!(f, "has an unsupported platform ({os}/{arch})"),
+            Self::Constraint(constraint) => write!(f, "does not satisfy the constraint {constraint}"),
+            Self::Port(port, protocol) => write!(f, "already has port {port}/{} in use", protocol.word()),
+            Self::Address(reason) => write!(f, "cannot get an address: {reason}"),
+            Self::Volume { volume, place } => write!(f, "does not have volume {volume}, which is on {place}"),
+            Self::Full(most) => write!(f, "has reached the max replicas per node ({most})"),
         }
     }
 }
 
-/// Billionths of a CPU as CPUs, without trailing zeros.
+/// Displays billionths of a CPU as CPUs, without trailing zeros.
 pub(super) struct Cpus(pub(super) u64);
 
 impl fmt::Display for Cpus {
@@ -270,7 +273,7 @@ impl fmt::Display for Cpus {
     }
 }
 
-/// Bytes in the largest binary unit that gives at least one, with one decimal.
+/// Displays bytes in the largest binary unit that fits, with at most one decimal.
 pub(super) struct Bytes(pub(super) u64);
 
 impl fmt::Display for Bytes {

@@ -1,5 +1,9 @@
-//! What must have happened in other services before a task is placed: `depends_on` of compose files. Judged for each new task, so it also holds
-//! after restarts and updates; tasks that run are left alone.
+//! Service dependencies (`depends_on` in compose files), which must be satisfied before a task is
+//! scheduled. They are checked for every new task, including after restarts and updates. Running
+//! tasks are not affected.
+//!
+//! The reasons are stored in the replicated state and compared later to recognize a blocked task,
+//! so their text must not change.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +11,7 @@ use cluster_types::{Condition, Dependency, Service, ServiceId, ServiceSpec, Task
 
 use crate::draft::Draft;
 
-/// Why tasks of a spec have to wait, if they have to.
+/// Returns the reason why a spec's tasks must wait, if a dependency is not satisfied.
 pub(super) fn unmet(draft: &Draft<'_>, spec: &ServiceSpec) -> Option<String> {
     spec.depends_on.iter().filter(|_| !bug!(DependencyIgnored)).find_map(|dependency| {
         let Some(id) = draft.view.service_by_name(&dependency.service).map(|service| service.id) else {
@@ -19,7 +23,8 @@ pub(super) fn unmet(draft: &Draft<'_>, spec: &ServiceSpec) -> Option<String> {
     })
 }
 
-/// Whether a task that has no node waits for another service, or did when it was last refused: then nobody has looked for room yet.
+/// Returns whether a pending task is blocked by a dependency, or was at the last scheduling
+/// attempt. In either case, capacity has not been checked yet.
 pub(super) fn holds_back(draft: &Draft<'_>, task: &Task) -> bool {
     let (Some(spec), Some(service)) = (draft.spec_of(task), draft.service(task.service)) else { return false };
     let told = task.status.error.as_deref().or_else(|| service.why_unplaced(task).map(|unplaced| unplaced.reason.as_str()));
@@ -27,13 +32,13 @@ pub(super) fn holds_back(draft: &Draft<'_>, task: &Task) -> bool {
     spec.depends_on.iter().any(waited) || unmet(draft, spec).is_some()
 }
 
-/// One task is enough: a service of many serves when its first does.
+/// Returns whether a task satisfies a condition. One such task is enough for its whole service.
 fn holds(draft: &Draft<'_>, service: &Service, task: &Task, condition: Condition) -> bool {
     let state = task.status.state;
     match condition {
         Condition::Started => state == TaskState::Running || state == TaskState::Complete,
         Condition::Healthy => task.status.is_serving(),
-        // What an earlier release did counts for that release.
+        // A completion counts only for the spec that the task ran.
         Condition::Completed => state == TaskState::Complete && draft.spec_of(task).is_some_and(|spec| spec.task == service.spec.task),
     }
 }
@@ -50,7 +55,7 @@ fn explain(Dependency { service, condition }: &Dependency) -> String {
     }
 }
 
-/// Whether a service that found no room may have waited for one of those that changed.
+/// Returns whether a service with unschedulable tasks depends on one of the changed services.
 pub(super) fn is_awaited(draft: &Draft<'_>, changed: &BTreeSet<ServiceId>) -> bool {
     let depends = |id: &ServiceId| {
         let service = draft.service(*id)?;
@@ -71,7 +76,8 @@ mod tests {
 
     const DB: ServiceId = ServiceId::from_bits(2_000);
 
-    /// What becomes of a task of `web`, which waits for `db` in this way, while a task of that has a state.
+    /// Schedules a task of `web`, which depends on `db` with `condition`, while a task of `db` is
+    /// in the state `reached`.
     fn outcome(condition: Condition, reached: Option<TaskState>, other_release: bool) -> Result<NodeId, String> {
         let mut state = State::default();
         add_node(&mut state, 1, NodeState::Ready, 0);

@@ -1,5 +1,6 @@
-//! Whether what was on a lost node would find room on another one. What would not is better left where it is: its node may come back with it,
-//! and a replacement could only wait. Called by enforce. It places nothing and names no node.
+//! Checks whether a task on a lost node could be rescheduled. If not, it is better left in place,
+//! because its node may return and a replacement could only wait. Called by `enforce`; it assigns
+//! no nodes.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +11,14 @@ use super::fleet::Fleet;
 use super::volumes;
 use crate::draft::Draft;
 
-/// The room that is left, as replacements take it.
+/// The remaining capacity, which shrinks as replacements reserve it.
 pub(crate) struct Elsewhere {
     fleet: Fleet,
     services: BTreeMap<ServiceId, Search>,
 }
 
-/// How far the search for room has come for one service. Room is only taken, so a node that refused one replica refuses the next.
+/// The progress of the search for one service. Capacity only shrinks, so a node that rejected one
+/// replica also rejects the next.
 struct Search {
     demand: Demand,
     counts: BTreeMap<NodeId, u32>,
@@ -24,12 +26,13 @@ struct Search {
 }
 
 impl Elsewhere {
-    /// What is free now.
+    /// Starts from the capacity that is free now.
     pub(crate) fn of(draft: &Draft<'_>) -> Self {
         Self { fleet: Fleet::of(draft), services: BTreeMap::new() }
     }
 
-    /// Takes room for a replacement of a task on a lost node; false when there is none. Without its service nothing replaces it.
+    /// Reserves capacity for a task's replacement, and returns false if there is none. Returns true
+    /// if the service was removed, because no replacement is needed.
     pub(crate) fn takes(&mut self, draft: &Draft<'_>, task: &Task) -> bool {
         let Some(service) = draft.service(task.service) else { return true };
         if volumes::hold(draft, task) {

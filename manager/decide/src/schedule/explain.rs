@@ -1,4 +1,5 @@
-//! Why no node takes a task, in one line for people: the first nodes by name, each with its reason and amounts, and the others counted.
+//! Builds the one-line message that explains why a task is unschedulable. It lists the first few
+//! nodes with their reasons and amounts, and counts the rest.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -10,10 +11,10 @@ use super::demand::{Demand, Refusal};
 use super::fleet::{Fleet, Room};
 use super::standing::Standing;
 
-/// Nodes that are named.
+/// The number of nodes that are listed by name.
 const NAMED: usize = 10;
 
-/// The line for a demand that no node takes any more.
+/// Returns the message for tasks that no node can run.
 pub(super) fn refusals(fleet: &Fleet, demand: &Demand, standing: &Standing, lacks: &Lacks) -> String {
     if fleet.rooms.is_empty() {
         return "no suitable node: the cluster has no nodes".to_owned();
@@ -29,7 +30,8 @@ pub(super) fn refusals(fleet: &Fleet, demand: &Demand, standing: &Standing, lack
     text
 }
 
-/// The line for a task that one node alone could take, because that has its volume: the other nodes do not matter.
+/// Returns the message for a task whose volume binds it to one node, so that the other nodes are
+/// irrelevant.
 fn tied(fleet: &Fleet, demand: &Demand, refusal: impl Fn(usize) -> Option<Refusal>) -> Option<String> {
     let tie = demand.ties.iter().min_by_key(|tie| tie.nodes.len())?;
     let (volume, place) = (&tie.volume, &tie.place);
@@ -40,12 +42,13 @@ fn tied(fleet: &Fleet, demand: &Demand, refusal: impl Fn(usize) -> Option<Refusa
     };
     Some(match fleet.find(*node).map(refusal) {
         Some(Some(refusal @ Refusal::NotReady(_))) => format!("volume {volume} is on {place}, which {refusal}"),
-        Some(refusal) => format!("volume {volume} is on {place}, which {}; cluster volume move {volume} --to NODE", refusal?),
-        None => format!("volume {volume} is on a node that was removed; cluster volume rm --force {volume} gives the data up"),
+        Some(refusal) => format!("volume {volume} is on {place}, which {}; to move it, run `cluster volume move {volume} --to NODE`", refusal?),
+        None => format!("volume {volume} is on a node that was removed; to discard its data, run `cluster volume rm --force {volume}`"),
     })
 }
 
-/// Writes the first nodes with their reasons, and counts the others. What is too long is cut.
+/// Appends the first nodes with their reasons, counts the rest, and truncates the text if it is too
+/// long.
 pub(super) fn list<'a>(text: &mut String, refused: impl Iterator<Item = (&'a Room, Refusal)>) {
     let mut rest = BTreeMap::new();
     for (number, (room, refusal)) in refused.enumerate() {
@@ -86,7 +89,8 @@ mod tests {
         Arc::make_mut(&mut fleet.rooms[1].node).status.state = NodeState::Down;
         let demand = Demand { reservation: Reservation { nano_cpus: 9_000_000_000, memory: 0 }, ..Demand::default() };
         let text = refusals(&fleet, &demand, &Standing::none(&fleet), &Lacks::new());
-        assert_eq!(text, "no suitable node: node-1 needs 9 CPUs, 4 free; node-2 is down; node-3 needs 9 CPUs, 4 free");
+        assert_eq!(text, "no suitable node: node-1 has insufficient CPU (9 requested, 4 free); node-2 \
+         is down; node-3 has insufficient CPU (9 requested, 4 free)");
     }
 
     #[test]
@@ -94,7 +98,7 @@ mod tests {
         let demand = Demand { reservation: Reservation { nano_cpus: 0, memory: 1 << 60 }, ..Demand::default() };
         let fleet = fleet(1_000);
         let text = refusals(&fleet, &demand, &Standing::none(&fleet), &Lacks::new());
-        assert!(text.ends_with("; and 990 more (too little memory free: 990)"), "{text}");
+        assert!(text.ends_with("; and 990 more (insufficient memory: 990)"), "{text}");
         assert!(text.len() < limits::ERROR_BYTES, "{text}");
     }
 

@@ -1,5 +1,6 @@
-//! What can never fit, said before anything is placed: no node takes a task even when nothing runs there, or all nodes together take fewer
-//! than are asked for. Nodes that are away or closed count: they may come back. Called by the control API.
+//! Detects specs that can never be fully scheduled: no node could run a task even when empty, or
+//! all nodes together could not run the requested replicas. Unavailable nodes are included, because
+//! they may return. Called by the control API.
 
 use cluster_state::View;
 use cluster_types::{Node, Reservation, ServiceMode, ServiceSpec};
@@ -8,8 +9,8 @@ use super::demand::Demand;
 use super::explain;
 use super::fleet::{Fleet, Room};
 
-/// Why the tasks of a spec, or some of them, could not run even if the cluster were empty. None when they could, or when it is not known
-/// because a node has not described itself yet.
+/// Returns why some or all tasks of a spec could not run even in an empty cluster. Returns `None`
+/// if they could, or if a node has not reported its resources yet.
 #[must_use]
 pub fn fits_never(view: &View, spec: &ServiceSpec) -> Option<String> {
     let fleet = Fleet::empty(view.nodes().cloned());
@@ -19,7 +20,7 @@ pub fn fits_never(view: &View, spec: &ServiceSpec) -> Option<String> {
     let demand = Demand::of(spec);
     let able: Vec<&Room> = fleet.rooms.iter().filter(|room| demand.never(room).is_none()).collect();
     if able.is_empty() {
-        let mut text = String::from("no node could take a task even if it were empty: ");
+        let mut text = String::from("no node could run a task even if the cluster were empty: ");
         explain::list(&mut text, fleet.rooms.iter().filter_map(|room| Some((room, demand.never(room)?))));
         return Some(text);
     }
@@ -40,12 +41,12 @@ fn too_many(demand: &Demand, able: &[&Room], replicas: u64) -> Option<String> {
     }
     let limit = demand.placement.max_per_node;
     let reasons = [
-        (!demand.ports.is_empty()).then(|| "a host port can be open once on each".to_owned()),
-        (limit > 0).then(|| format!("at most {limit} of the service are allowed on each")),
-        reserves(demand).then(|| "no more have room for what is reserved".to_owned()),
+        (!demand.ports.is_empty()).then(|| "only one task per node can use a host port".to_owned()),
+        (limit > 0).then(|| format!("the max replicas per node is {limit}")),
+        reserves(demand).then(|| "the reserved resources limit the tasks per node".to_owned()),
     ];
     let reasons: Vec<String> = reasons.into_iter().flatten().collect();
-    let nodes = if able.len() == 1 { "1 node can take them".to_owned() } else { format!("{} nodes can take them", able.len()) };
+    let nodes = if able.len() == 1 { "1 node is eligible".to_owned() } else { format!("{} nodes are eligible", able.len()) };
     Some(format!("only {most} of {replicas} replicas could run even if the cluster were empty: {nodes}; {}", reasons.join(", ")))
 }
 
@@ -79,11 +80,12 @@ mod tests {
     #[test]
     fn what_no_node_has_is_named_with_amounts() {
         let text = never(2, 1, |spec| spec.task.reservation.nano_cpus = 9_000_000_000).unwrap();
-        assert_eq!(text, "no node could take a task even if it were empty: node-1 needs 9 CPUs, 4 free; node-2 needs 9 CPUs, 4 free");
+        assert_eq!(text, "no node could run a task even if the cluster were empty: node-1 has insufficient CPU (9 \
+         requested, 4 free); node-2 has insufficient CPU (9 requested, 4 free)");
         let text = never(1, 1, |spec| spec.task.generic.extend([("gpu".to_owned(), 1)])).unwrap();
-        assert_eq!(text, "no node could take a task even if it were empty: node-1 needs 1 gpu, 0 free");
+        assert_eq!(text, "no node could run a task even if the cluster were empty: node-1 has insufficient gpu (1 requested, 0 free)");
         let zone = |spec: &mut ServiceSpec| spec.task.placement.constraints.push("node.labels.zone==a".parse().unwrap());
-        assert!(never(1, 1, zone).unwrap().ends_with("node-1 node.labels.zone == a does not hold"));
+        assert!(never(1, 1, zone).unwrap().ends_with("node-1 does not satisfy the constraint node.labels.zone == a"));
         let global = |spec: &mut ServiceSpec| {
             spec.mode = ServiceMode::Global;
             zone(spec);
@@ -95,11 +97,12 @@ mod tests {
     fn too_many_replicas_are_counted() {
         assert_eq!(
             never(2, 3, |spec| spec.ports.push(host_port(80))).unwrap(),
-            "only 2 of 3 replicas could run even if the cluster were empty: 2 nodes can take them; a host port can be open once on each"
+            "only 2 of 3 replicas could run even if the cluster were empty: 2 nodes \
+             are eligible; only one task per node can use a host port"
         );
         assert_eq!(
             never(1, 3, |spec| spec.task.placement.max_per_node = 2).unwrap(),
-            "only 2 of 3 replicas could run even if the cluster were empty: 1 node can take them; at most 2 of the service are allowed on each"
+            "only 2 of 3 replicas could run even if the cluster were empty: 1 node is eligible; the max replicas per node is 2"
         );
         let text = never(2, 9, |spec| spec.task.reservation.nano_cpus = 1_000_000_000).unwrap();
         assert!(text.starts_with("only 8 of 9 replicas"), "{text}");

@@ -1,4 +1,5 @@
-//! The nodes with what is free on each: what placing reads and takes from. Built once for a pass, by node id.
+//! The scheduler's set of nodes, with the free capacity of each. Built once per pass and sorted by
+//! node ID.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use super::volumes::Placed;
 use crate::ascending::Ascending;
 use crate::draft::Draft;
 
-/// One node and what is free on it.
+/// One node and its free capacity.
 #[derive(Debug, Clone)]
 pub struct Room {
     pub(super) node: Arc<Node>,
@@ -23,7 +24,7 @@ pub struct Room {
     pub(super) generic: Taken,
 }
 
-/// All nodes, by id.
+/// All nodes, sorted by ID.
 #[derive(Debug, Clone)]
 pub struct Fleet {
     pub(super) rooms: Vec<Room>,
@@ -34,7 +35,7 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Nodes with nothing on them.
+    /// Creates a set of nodes without any tasks.
     #[must_use]
     pub fn empty(nodes: impl IntoIterator<Item = Arc<Node>>) -> Self {
         let mut rooms: Vec<Room> = nodes.into_iter().map(Room::empty).collect();
@@ -42,7 +43,8 @@ impl Fleet {
         Self { rooms, volumes: Placed::new(), columns: BTreeMap::new(), knows_ports: false, knows_generic: false }
     }
 
-    /// The nodes of a draft with what runs there. Ports and generic resources are learnt when a demand has some.
+    /// Creates the set from a draft's nodes and their load. Port and generic resource usage is
+    /// loaded on demand.
     pub(crate) fn of(draft: &Draft<'_>) -> Self {
         let mut fleet = Self::empty(draft.nodes().cloned());
         let mut loads = Ascending::new(draft.view.loads());
@@ -54,13 +56,13 @@ impl Fleet {
         fleet
     }
 
-    /// What more is to be known of the nodes to judge a demand.
+    /// Loads the usage data that the filters need for these requirements.
     pub(super) fn learn(&mut self, draft: &Draft<'_>, demand: &Demand) {
         self.learn_ports(draft, demand);
         self.learn_generic(draft, demand);
     }
 
-    /// Which instances of generic resources are taken, when somebody asks for one.
+    /// Loads the generic resources in use, if the tasks request any.
     fn learn_generic(&mut self, draft: &Draft<'_>, demand: &Demand) {
         if demand.generic.is_empty() || self.knows_generic {
             return;
@@ -74,7 +76,7 @@ impl Fleet {
         }
     }
 
-    /// Which host ports are taken, when somebody asks for one.
+    /// Loads the host ports in use, if the tasks request any.
     fn learn_ports(&mut self, draft: &Draft<'_>, demand: &Demand) {
         if demand.ports.is_empty() || self.knows_ports {
             return;
@@ -88,7 +90,7 @@ impl Fleet {
         }
     }
 
-    /// What the nodes have under a key.
+    /// Returns the index of the nodes' values for a key.
     pub(super) fn column(&mut self, key: &ConstraintKey) -> Arc<Column> {
         if let Some(column) = self.columns.get(key) {
             return Arc::clone(column);
@@ -98,7 +100,7 @@ impl Fleet {
         column
     }
 
-    /// The place of a node in the order of ids.
+    /// Returns a node's index in the set.
     pub(super) fn find(&self, node: NodeId) -> Option<usize> {
         self.rooms.binary_search_by_key(&node, |room| room.node.id).ok()
     }
@@ -109,13 +111,14 @@ impl Room {
         Self { free: node.description.capacity, node, tasks: 0, ports: BTreeSet::new(), generic: Taken::default() }
     }
 
-    /// For people.
+    /// Returns the node's display name.
     pub(super) fn name(&self) -> String {
         let hostname = &self.node.description.hostname;
         if hostname.is_empty() { self.node.id.short() } else { hostname.clone() }
     }
 
-    /// Nodes may hold more than they have: a machine can shrink.
+    /// Subtracts a reservation. It saturates, because a node whose resources shrank can be
+    /// overcommitted.
     fn reserve(&mut self, reservation: Reservation) {
         if bug!(OverCommit) {
             return;
@@ -124,7 +127,7 @@ impl Room {
         self.free.memory = self.free.memory.saturating_sub(reservation.memory);
     }
 
-    /// A task of the demand comes. Gives it what generic resources it asks for.
+    /// Accounts for one more task, and returns the generic resources assigned to it.
     pub(super) fn take(&mut self, demand: &Demand) -> GenericGrant {
         self.tasks += 1;
         self.reserve(demand.reservation);
@@ -134,12 +137,12 @@ impl Room {
         if demand.generic.is_empty() { GenericGrant::new() } else { self.generic.take(&self.node.description.generic, &demand.generic) }
     }
 
-    /// How much of a kind of generic resource is free.
+    /// Returns the free count of a generic resource.
     pub(super) fn free_generic(&self, kind: &str) -> u64 {
         self.node.description.generic.get(kind).map_or(0, |pool| self.generic.free(kind, pool))
     }
 
-    /// As if a task of the demand were not there.
+    /// Releases a task's resources, as if it were not on the node.
     pub(super) fn give_back(&mut self, demand: &Demand, task: &Task) {
         let has = self.node.description.capacity;
         let back = |free: u64, reserved: u64, has: u64| free.saturating_add(reserved).min(has);

@@ -1,7 +1,8 @@
-//! Generic resources of one node: what is free, and which instances a task gets.
+//! A node's generic resources: which instances are free, and which a task gets.
 //!
-//! A named instance is one that the node names. Of a kind that is only counted, instances are numbers that mean nothing but how many there
-//! are, so a task keeps the one that it has when the count shrinks below it. Called by the fleet and by enforce.
+//! Named instances are advertised by the node. For a kind that is only counted, instances are
+//! arbitrary numbers, so a task keeps its instance even if the count shrinks below that number.
+//! Called by the node set and by `enforce`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,19 +10,20 @@ use std::sync::Arc;
 use cluster_state::Instances;
 use cluster_types::{GenericGrant, GenericNeeds, GenericPool, GenericPools};
 
-/// What tasks have of a node, by kind. A pass reads that of every node and changes that of a few, so it copies only these.
+/// The instances in use on a node, by kind. It is copied on write, because a pass reads every node
+/// but changes few.
 #[derive(Debug, Clone)]
 pub(super) enum Taken {
-    /// As the state has it.
+    /// Shared with the state.
     Known(Arc<Instances>),
-    /// A copy of it that this pass changed.
+    /// A copy that this pass has changed.
     Changed(Names),
 }
 
 /// The names of instances, by kind.
 type Names = BTreeMap<String, BTreeSet<String>>;
 
-/// A kind of which there is too little.
+/// A kind of resource with too few free instances.
 pub(super) struct Lack {
     pub(super) kind: String,
     pub(super) needs: u64,
@@ -35,7 +37,7 @@ impl Default for Taken {
 }
 
 impl Taken {
-    /// A task gives back what it was granted.
+    /// Releases a task's instances.
     pub(super) fn give_back(&mut self, grant: &GenericGrant) {
         for (kind, names) in grant {
             self.change(|taken| {
@@ -46,14 +48,14 @@ impl Taken {
         }
     }
 
-    /// The first kind of which too little is free.
+    /// Returns the first kind with too few free instances.
     pub(super) fn lack(&self, pools: &GenericPools, needs: &GenericNeeds) -> Option<Lack> {
         let free = |kind: &String| pools.get(kind).map_or(0, |pool| self.free(kind, pool));
         let (kind, needs, free) = needs.iter().map(|(kind, needs)| (kind, *needs, free(kind))).find(|(_, needs, free)| free < needs)?;
         Some(Lack { kind: kind.clone(), needs, free })
     }
 
-    /// How many instances of a kind are free.
+    /// Returns the number of free instances of a kind.
     pub(super) fn free(&self, kind: &str, pool: &GenericPool) -> u64 {
         match pool {
             GenericPool::Count(count) => count.saturating_sub(self.count(kind) as u64),
@@ -61,7 +63,8 @@ impl Taken {
         }
     }
 
-    /// Gives the first free instances of each kind. That there are enough was asked before.
+    /// Allocates the first free instances of each kind. The caller must have checked that there are
+    /// enough.
     pub(super) fn take(&mut self, pools: &GenericPools, needs: &GenericNeeds) -> GenericGrant {
         let mut grant = GenericGrant::new();
         for (kind, count) in needs {
@@ -92,7 +95,7 @@ impl Taken {
         }
     }
 
-    /// Edits the copy of this pass, which is made at the first edit.
+    /// Edits this pass's copy, creating it on the first edit.
     fn change(&mut self, edit: impl FnOnce(&mut Names)) {
         let mut names = match std::mem::take(self) {
             Self::Known(taken) => taken.iter().map(|(kind, names)| (kind.clone(), names.keys().cloned().collect())).collect(),
@@ -103,12 +106,13 @@ impl Taken {
     }
 }
 
-/// What the tasks of a node may keep of what they were given, the first of them first.
+/// Counts the instances that a node's tasks keep. Earlier tasks take precedence.
 #[derive(Debug, Default)]
 pub(crate) struct Kept(BTreeMap<String, u64>);
 
 impl Kept {
-    /// Takes a task's instances in, or names the kind that the node no longer has enough of, or no longer has that instance of.
+    /// Adds a task's instances. Fails with the kind if the node no longer has enough of it, or
+    /// lacks a named instance.
     pub(crate) fn keep<'a>(&mut self, pools: &GenericPools, grant: &'a GenericGrant) -> Result<(), &'a str> {
         let fits = |(kind, names): &(&String, &Vec<String>)| match pools.get(*kind) {
             None => names.is_empty(),
@@ -162,7 +166,7 @@ mod tests {
         assert_eq!(before.free("gpu", &pools["gpu"]), 3);
         assert_eq!(taken.take(&pools, &GenericNeeds::from([("gpu".to_owned(), 1)])), grant("gpu", &["b"]));
         assert_eq!(taken.free("gpu", &pools["gpu"]), 1);
-        assert_eq!(known["gpu"], instances(&["a", "c"]), "others see it too");
+        assert_eq!(known["gpu"], instances(&["a", "c"]), "the shared original is unchanged");
     }
 
     #[test]
@@ -181,7 +185,7 @@ mod tests {
         let mut kept = Kept::default();
         assert_eq!(kept.keep(&pools, &grant("gpu", &["a"])), Err("gpu"));
         assert_eq!(kept.keep(&pools, &grant("gpu", &["b"])), Ok(()));
-        assert_eq!(kept.keep(&pools, &grant("seat", &["7"])), Ok(()), "a number means nothing");
+        assert_eq!(kept.keep(&pools, &grant("seat", &["7"])), Ok(()), "the instance number is irrelevant");
         assert_eq!(kept.keep(&pools, &grant("seat", &["0"])), Err("seat"));
         assert_eq!(kept.keep(&pools, &grant("disk", &["0"])), Err("disk"));
     }

@@ -1,5 +1,5 @@
-//! Whether a task that finds no node would find room in the stead of the one that it is to replace. The rollout asks before it ends a task
-//! that runs: one that makes no room would end for nothing.
+//! Checks whether an unschedulable task would fit once the task that it replaces has stopped. The
+//! rollout checks this first, so that it does not stop a running task for nothing.
 
 use std::sync::Arc;
 
@@ -11,11 +11,12 @@ use super::fleet::Fleet;
 use super::standing::Standing;
 use crate::draft::Draft;
 
-/// A task that waits for a node, and the one that runs in its place.
+/// A pending task and the running task that it replaces.
 pub(crate) type Pair<'a> = (&'a Arc<Task>, &'a Arc<Task>);
 
-/// The pairs, all of one service, of which the new task would fit on the node of the old one, if the old tasks of all of them ended. What waits for
-/// another service, such as a migration, or did so until now, has no use for that: the old ones serve until the new ones are prepared.
+/// Returns the pairs, all from one service, whose new task would fit on the old task's node if all
+/// the old tasks stopped. Tasks that are or just were blocked by a dependency, such as a database
+/// migration, are excluded: their old tasks keep serving until the new ones are prepared.
 pub(crate) fn fits_instead<'a>(draft: &Draft<'_>, tasks: &[Arc<Task>], mut pairs: Vec<Pair<'a>>) -> Vec<Pair<'a>> {
     pairs.retain(|(new, _)| !dependency::holds_back(draft, new));
     let Some((first, _)) = pairs.first() else { return pairs };
@@ -30,7 +31,7 @@ pub(crate) fn fits_instead<'a>(draft: &Draft<'_>, tasks: &[Arc<Task>], mut pairs
     }
     pairs.retain(|(new, old)| {
         let place = old.node.and_then(|node| fleet.find(node));
-        // A global service has no limit for each node.
+        // A global service has no per-node limit.
         let count = |place: usize| if new.slot == 0 { 0 } else { standing.tasks[place] };
         place.is_some_and(|place| demand(new).refusal(&fleet.rooms[place], count(place)).is_none())
     });

@@ -1,7 +1,7 @@
-//! Gives identical tasks to nodes: the core of the scheduler.
+//! The core of the scheduler: assigns identical tasks to nodes.
 //!
-//! The best node that fits takes the next task; what is best is said in [`super::rank`]. Heaps hold the nodes that fit, so each task costs
-//! a look at their tops.
+//! The best suitable node gets the next task; [`super::rank`] defines the order. Suitable nodes are
+//! kept in heaps, so each task only examines their tops.
 
 use cluster_types::{GenericGrant, NodeId};
 
@@ -11,20 +11,21 @@ use super::rank::Rank;
 use super::spread::{Branches, Group, Outcome};
 use super::standing::Standing;
 
-/// Where a task goes, and which generic resources it gets there.
+/// A task's node and the generic resources that it gets there.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Spot {
     pub(super) node: NodeId,
     pub(super) generic: GenericGrant,
 }
 
-/// The nodes of up to `count` tasks of one demand, in their order; fewer when there is no room for more. Takes the room.
+/// Returns nodes for up to `count` identical tasks, in order, and reserves their capacity. Returns
+/// fewer if capacity runs out.
 pub fn place(fleet: &mut Fleet, demand: &Demand, standing: &mut Standing, count: usize) -> Vec<NodeId> {
     place_with(fleet, demand, standing, count, |_, _| true).into_iter().map(|spot| spot.node).collect()
 }
 
-/// The same, where the node of each task must also be agreed to: `agrees` gets the number of the task, from 0, and the node. A node that is
-/// declined once gets no further task of the group.
+/// Like [`place`], but `agrees` must approve each choice. It receives the task's index and the
+/// node. A node that is declined once gets no further task of the group.
 pub(super) fn place_with(
     fleet: &mut Fleet,
     demand: &Demand,
@@ -55,7 +56,8 @@ pub(super) fn place_with(
     placed
 }
 
-/// Lets a task that is bound to a node in, or says why not. `takes` has the last word.
+/// Admits a task that is bound to a node, or returns the reason why it cannot run there. `takes` is
+/// the final check.
 pub(super) fn admit(
     fleet: &mut Fleet,
     demand: &Demand,
@@ -65,7 +67,7 @@ pub(super) fn admit(
 ) -> Result<Spot, String> {
     let index = node.and_then(|node| fleet.find(node)).ok_or("its node was removed")?;
     let room = &mut fleet.rooms[index];
-    // The limit per node is met: a global service has one task on each.
+    // The per-node limit always holds, because a global service has one task per node.
     if let Some(refusal) = demand.refusal(room, 0).or_else(|| takes(room.node.id)) {
         return Err(format!("its node {} {refusal}", room.node.description.hostname));
     }
@@ -73,14 +75,14 @@ pub(super) fn admit(
     Ok(Spot { node: room.node.id, generic: room.take(demand) })
 }
 
-/// The nodes that may take a task, but for their generic resources.
+/// Returns the nodes that pass all filters except the one for generic resources.
 fn candidates(fleet: &mut Fleet, demand: &Demand, standing: &Standing) -> Group {
     let branches = Branches::of(fleet, demand, standing);
     let fits = |room: &Room, count| demand.fits_but_generic(room, count);
     Group::of(ranks_of(fleet, demand, standing, fits), &branches)
 }
 
-/// The nodes that would take one more task, in the order of their ids.
+/// Returns the ranks of the nodes that could run one more task, in ID order.
 pub(super) fn ranks(fleet: &Fleet, demand: &Demand, standing: &Standing) -> impl Iterator<Item = Rank> {
     ranks_of(fleet, demand, standing, |room, count| demand.fits(room, count))
 }

@@ -1,20 +1,28 @@
-//! How good a node is for one more task of a service, among those that fit.
+//! Ranks the suitable nodes for a service's next task.
 //!
-//! In this order, each deciding only between nodes that the ones before hold equal:
-//! 1. a failing network of the node, then recent failures of the service there, once they are many or it could not even start:
-//!    nothing helps a task where it does not run;
-//! 2. the spread preferences, level by level ([`super::spread`]), and 3. the affinities: what the user asked for in words ranks before what
-//!    is only good practice. Otherwise three replicas with an affinity to two nodes with a fast disk would leave these for the third;
-//! 4. the fewest tasks of the service, but for those that are being replaced: swarm's promise that a service is spread whatever else runs;
-//! 5. the larger free share of what the task reserves: of the kinds that it reserves only, since a task that reserves nothing would not
-//!    make the share smaller where it goes, and all such tasks would meet on one node;
-//! 6. the fewest tasks in all; 7. the image is there, or was copied ahead; 8. the smallest id.
+//! Each criterion only breaks ties left by the earlier ones:
+//! 1. No network fault, then no recent failures of the service (if they are many, or a task could
+//!    not start). Nothing else matters on a node where the task does not run.
+//! 2. The spread preferences, level by level ([`super::spread`]).
+//! 3. The affinities. Explicit requests outrank default spreading; otherwise three replicas with an
+//!    affinity for two nodes with fast disks would also use a third node.
+//! 4. The fewest tasks of the service, not counting those being replaced. As in Swarm, a service is
+//!    spread regardless of other load.
+//! 5. The largest free share of the resources that the task reserves. Other resources are ignored,
+//!    because a task that reserves nothing would not reduce the share, and all such tasks would
+//!    land on one node.
+//! 6. The fewest tasks in total.
+//! 7. The image is present or was prefetched.
+//! 8. The lowest node ID.
 //!
-//! A task that is being replaced does not count against its node in 5 and 6 either: among equals its successor stays there.
+//! A task that is being replaced does not count in 5 and 6 either, so in a tie its replacement
+//! stays on the same node.
 //!
-//! With [`Ranking::Binpack`] the smaller free share comes first, then the most tasks in all, and the service's own tasks do not matter.
+//! With [`Ranking::Binpack`], the smallest free share comes first, then the most tasks in total,
+//! and the service's own tasks are ignored.
 //!
-//! Weights of affinities are summed and compare with each other alone: no number says how many tasks or CPUs a wish is worth.
+//! Affinity weights are summed and compared only with each other, never traded against tasks or
+//! CPUs.
 
 use cluster_types::Ranking;
 
@@ -22,27 +30,27 @@ use super::demand::Demand;
 use super::fleet::Room;
 use super::standing::Standing;
 
-/// A whole, in the parts that free shares are counted in.
+/// Free shares are measured in thousandths.
 pub(super) const WHOLE: u32 = 1_000;
-/// The malus of a node whose network fails. It outweighs any number of failed tasks.
+/// The penalty of a node with a network fault. It outweighs any number of failed tasks.
 const NETWORK_FAULT: u32 = u32::MAX / 2;
 
-/// What ranks a node but for its branches. The smallest is the best.
+/// A node's sort key, excluding spread preferences. Smaller is better.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
     pub(super) malus: u32,
-    /// Affinity, negative: more is better.
+    /// The negated affinity score, so that a higher score sorts first.
     wish: i32,
     own: u32,
     share: u32,
     tasks: u32,
     lacks_image: bool,
-    /// Its place in the fleet, which is that of its id.
+    /// The node's index in the node set, which is sorted by ID.
     pub(super) index: u32,
 }
 
 impl Rank {
-    /// Of a node as it is now.
+    /// Computes a node's current rank.
     pub(super) fn of(demand: &Demand, room: &Room, standing: &Standing, index: u32) -> Self {
         let place = index as usize;
         let leaving = standing.leaving[place];
@@ -56,8 +64,8 @@ impl Rank {
     }
 }
 
-/// How much is free of the kinds that the demand reserves: of the scarcer one, in thousandths of what the node has. So many tasks of the
-/// demand count as if they were gone.
+/// Returns the free share of the scarcer reserved resource, in thousandths of the node's capacity.
+/// The reservations of `leaving` tasks count as free.
 pub(super) fn free_share(demand: &Demand, room: &Room, leaving: u32) -> u32 {
     let (needs, free, has) = (demand.reservation, room.free, room.node.description.capacity);
     let share = |needs: u64, free: u64, has: u64| {

@@ -1,7 +1,7 @@
-//! What would make a task fit that no node takes: the smallest change of a single node, in words.
+//! Suggests how to make an unschedulable task fit, with the smallest change to a single node.
 //!
-//! Only nodes with the fewest reasons against them are looked at. When one reason is in the way, taking it away is enough; when there are
-//! several, all are named together.
+//! Only the nodes that fail the fewest filters are considered. If a node fails several filters, its
+//! suggestion combines all the fixes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,12 +11,13 @@ use cluster_types::{Constraint, Placement, Platform, Protocol};
 use super::demand::{Bytes, Cpus, Demand, Refusal};
 use super::fleet::Room;
 
-/// Nodes that one remedy names.
+/// The maximum number of nodes that one suggestion names.
 const NAMED: usize = 5;
-/// Nodes with several reasons that are shown.
+/// The maximum number of suggestions for nodes that fail several filters.
 const SHOWN: usize = 3;
 
-/// One change of a node. Those that are alike are offered once, for all nodes that they are for; of amounts only the smallest.
+/// One change to a node. Identical changes are suggested once for all their nodes, and only the
+/// smallest amount of each resource is shown.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Fix {
     Active,
@@ -36,19 +37,20 @@ enum Kind {
     Generic(String),
 }
 
-/// The remedies for a demand, given the nodes that refuse it with all reasons.
+/// Returns the suggestions, given the rejected nodes and all their filter failures.
 pub(super) fn remedies(demand: &Demand, is_empty: bool, refused: &[(&Room, Vec<Refusal>)]) -> Vec<String> {
     if is_empty {
-        return vec!["a node would have to join the cluster".to_owned()];
+        return vec!["add a node to the cluster".to_owned()];
     }
-    // What another node has would not come by itself.
+    // Skip nodes that lack one of the task's volumes, because no change to the node would bring the
+    // data there.
     let torn = |refusals: &[Refusal]| refusals.iter().any(|refusal| matches!(refusal, Refusal::Volume { .. }));
     let refused: Vec<_> = refused.iter().filter(|(_, refusals)| !torn(refusals)).collect();
     if let Some(tie) = demand.ties.iter().find(|tie| tie.nodes.is_empty()) {
-        return vec![format!("the end of the move of volume {}", tie.volume)];
+        return vec![format!("wait for volume {} to finish moving", tie.volume)];
     }
     if let (true, Some(tie)) = (refused.is_empty(), demand.ties.first()) {
-        return vec![format!("without its data: cluster volume rm --force {}", tie.volume)];
+        return vec![format!("discard the data with `cluster volume rm --force {}`", tie.volume)];
     }
     let fewest = refused.iter().map(|(_, refusals)| refusals.len()).min().unwrap_or(0);
     let near = refused.iter().filter(|(_, refusals)| refusals.len() == fewest);
@@ -62,7 +64,7 @@ pub(super) fn remedies(demand: &Demand, is_empty: bool, refused: &[(&Room, Vec<R
         }
     }
     let mut amounts = BTreeSet::new();
-    // In the order of the amounts: the first of each kind is the smallest.
+    // The fixes are sorted by amount, so the first of each kind is the smallest.
     fixes.retain(|fix, _| match fix {
         Fix::Free { kind, .. } => amounts.insert(kind.clone()),
         Fix::Active | Fix::Back | Fix::Label { .. } | Fix::Port(..) | Fix::Limit(_) | Fix::Larger { .. } | Fix::Other(_) => true,
@@ -98,16 +100,17 @@ fn fix(demand: &Demand, room: &Room, refusal: &Refusal) -> Fix {
         Refusal::Constraint(Constraint { key: ConstraintKey::Label(label), equal, value }) => {
             Fix::Label { equal: *equal, label: label.clone(), value: value.clone() }
         }
-        Refusal::Constraint(constraint) => Fix::Other(format!("a node with {constraint}")),
-        Refusal::Platform(_) => Fix::Other(format!("a node of platform {}", platforms(&demand.placement))),
+        Refusal::Constraint(constraint) => Fix::Other(format!("add a node that satisfies {constraint}")),
+        Refusal::Platform(_) => Fix::Other(format!("add a node with the platform {}", platforms(&demand.placement))),
         Refusal::Port(port, protocol) => Fix::Port(*port, *protocol),
         Refusal::Full(most) => Fix::Limit(*most),
-        Refusal::Volume { volume, place } => Fix::Other(format!("volume {volume}, which is on {place}")),
-        Refusal::Address(reason) => Fix::Other(format!("a free address: {reason}")),
+        Refusal::Volume { volume, place } => Fix::Other(format!("move volume {volume}, which is on {place}")),
+        Refusal::Address(reason) => Fix::Other(format!("free an address: {reason}")),
     }
 }
 
-/// What a node does not have at all cannot become free there.
+/// Returns the fix for a resource shortage: a larger node if the request exceeds the node's
+/// capacity, or else freeing the difference.
 fn amount(kind: Kind, needs: u64, free: u64, has: u64) -> Fix {
     if needs > has { Fix::Larger { kind, needs } } else { Fix::Free { kind, missing: needs - free, needs } }
 }
@@ -127,18 +130,18 @@ fn platforms(placement: &Placement) -> String {
 impl Fix {
     fn words(&self, on: &str) -> String {
         match self {
-            Self::Active => format!("availability active on {on}"),
-            Self::Back => format!("{on} would have to come back"),
-            Self::Label { equal: true, label, value } => format!("label {label}={value} on {on}"),
-            Self::Label { equal: false, label, value } => format!("another label than {label}={value} on {on}"),
+            Self::Active => format!("set availability to active on {on}"),
+            Self::Back => format!("reconnect {on}"),
+            Self::Label { equal: true, label, value } => format!("add the label {label}={value} to {on}"),
+            Self::Label { equal: false, label, value } => format!("remove or change the label {label}={value} on {on}"),
             Self::Free { kind, missing, needs } => {
-                format!("needs {}: {} more would have to be free on {on}", kind.amount(*needs), kind.number(*missing))
+                format!("the task needs {}: free up {} more on {on}", kind.amount(*needs), kind.number(*missing))
             }
-            Self::Port(port, protocol) => format!("port {port}/{} would have to be free on {on}", protocol.word()),
+            Self::Port(port, protocol) => format!("free port {port}/{} on {on}", protocol.word()),
             Self::Limit(most) => {
-                format!("more than {most} tasks of the service on a node would have to be allowed, or a node would have to join")
+                format!("raise the max replicas per node above {most}, or add a node")
             }
-            Self::Larger { kind, needs } => format!("a node with {}", kind.amount(*needs)),
+            Self::Larger { kind, needs } => format!("add a node with {}", kind.amount(*needs)),
             Self::Other(text) => text.clone(),
         }
     }

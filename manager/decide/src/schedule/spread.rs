@@ -1,8 +1,9 @@
-//! Spreads tasks over the values of labels, level by level, and gives them to the best node of the branch that is due.
+//! Spreads tasks over label values, level by level, and assigns each task to the best node of the
+//! chosen branch.
 //!
-//! At each level the branch with the fewest tasks of the service is next, counting those on its nodes that take no more. Nodes without the
-//! label are one branch among the others. Each level and each branch is a heap, so a task costs one look at each level's top. Without
-//! preferences there is one heap of nodes.
+//! At each level, the branch with the fewest tasks of the service is chosen, counting tasks on its
+//! full nodes too. Nodes without the label form their own branch. Each level and each branch is a
+//! heap, so a task costs one lookup per level. Without preferences there is a single heap of nodes.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::binary_heap::PeekMut;
@@ -13,11 +14,12 @@ use super::fleet::Fleet;
 use super::rank::Rank;
 use super::standing::Standing;
 
-/// Where the nodes of a fleet are in the tree of preferences, and how many tasks of the service each branch has.
+/// The tree of spread preferences, with each node's position and the service's task count in each
+/// branch.
 pub(super) struct Branches {
-    /// The branch of each node at the last level, in the fleet's order.
+    /// Each node's branch at the last level, in node set order.
     leaves: Vec<usize>,
-    /// By number. The first is the whole fleet; what is within another comes after it.
+    /// The branches by number. The first is the root, and a child always follows its parent.
     known: Vec<Known>,
 }
 
@@ -25,11 +27,11 @@ pub(super) struct Branches {
 #[derive(Default)]
 struct Known {
     tasks: u32,
-    /// The nodes that are in it and in none below.
+    /// The number of nodes directly in this branch.
     nodes: usize,
-    /// The branch that it is within.
+    /// The parent branch.
     above: usize,
-    /// The branches within it, by the number of the value.
+    /// The child branches, by interned value.
     below: BTreeMap<u32, usize>,
 }
 
@@ -49,7 +51,7 @@ impl Branches {
         branches
     }
 
-    /// The branch with that value within another.
+    /// Returns the child of `above` with the given value, creating it if necessary.
     fn within(&mut self, above: usize, value: u32) -> usize {
         let next = self.known.len();
         let number = *self.known[above].below.entry(value).or_insert(next);
@@ -59,7 +61,7 @@ impl Branches {
         number
     }
 
-    /// The tasks of a node's branch at each level.
+    /// Returns the task count of a node's branch at each level.
     pub(super) fn counts(&self, index: usize) -> Vec<u32> {
         let above = |branch: &usize| Some(self.known[*branch].above);
         let path = std::iter::successors(self.leaves.get(index).copied(), above).take_while(|branch| *branch > 0);
@@ -69,36 +71,36 @@ impl Branches {
     }
 }
 
-/// What ranks a node with its branches. The smallest is the best.
+/// A node's sort key, including spread preferences. Smaller is better.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
     malus: u32,
-    /// Tasks of its branch at each level.
+    /// The task count of the node's branch at each level.
     counts: Vec<u32>,
     rank: Rank,
 }
 
 impl Key {
-    /// Of a node, with all levels.
+    /// Builds a node's key from its rank and its branches.
     pub(super) fn of(rank: Rank, branches: &Branches) -> Self {
         Self { malus: rank.malus, counts: branches.counts(rank.index as usize), rank }
     }
 
-    /// The node's place in the fleet.
+    /// Returns the node's index in the node set.
     pub(super) fn index(&self) -> usize {
         self.rank.index as usize
     }
 }
 
-/// What became of the node that was best.
+/// The result of offering a task to the best node.
 pub(super) enum Outcome {
-    /// It took a task; its new rank, if it could take another.
+    /// The node accepted the task. Holds its new rank if it could accept another.
     Took(Option<Rank>),
-    /// It takes none after all.
+    /// The node declined the task.
     Declined,
 }
 
-/// The nodes that fit, within one branch.
+/// The suitable nodes within one branch.
 pub(super) enum Group {
     Nodes(BinaryHeap<Reverse<Rank>>),
     Branches(BinaryHeap<Reverse<Branch>>),
@@ -110,7 +112,7 @@ pub(super) struct Branch {
     group: Group,
 }
 
-/// What is found of a branch while its group is built.
+/// The contents of a branch while its group is being built.
 #[derive(Default)]
 struct Part {
     nodes: Vec<Reverse<Rank>>,
@@ -118,7 +120,7 @@ struct Part {
 }
 
 impl Part {
-    /// With room for all that may be found.
+    /// Creates a builder with capacity for all of the branch's nodes and children.
     fn within(known: &Known) -> Self {
         Self { nodes: Vec::with_capacity(known.nodes), below: Vec::with_capacity(known.below.len()) }
     }
@@ -129,7 +131,7 @@ impl Part {
 }
 
 impl Group {
-    /// From the nodes that fit. A branch without any is left out.
+    /// Builds the tree from the suitable nodes. Branches without any are left out.
     pub(super) fn of(ranks: impl Iterator<Item = Rank>, branches: &Branches) -> Self {
         let mut parts: Vec<Part> = branches.known.iter().map(Part::within).collect();
         ranks.for_each(|rank| parts[branches.leaves[rank.index as usize]].nodes.push(Reverse(rank)));
@@ -142,7 +144,8 @@ impl Group {
         std::mem::take(&mut parts[0]).group()
     }
 
-    /// Lets the best node be judged. Whether it took a task; none when no node is left.
+    /// Offers a task to the best node through `judge`. Returns whether the node accepted it, or
+    /// `None` if no node is left.
     pub(super) fn step(&mut self, judge: &mut dyn FnMut(u32) -> Outcome) -> Option<bool> {
         match self {
             Self::Nodes(heap) => {
@@ -176,7 +179,8 @@ impl Group {
         }
     }
 
-    /// Of its best node. Failures decide at every level, so it is the smallest.
+    /// Returns the penalty of the best node. Penalties sort first at every level, so it is the
+    /// smallest in the group.
     fn malus(&self) -> u32 {
         match self {
             Self::Nodes(heap) => heap.peek().map_or(0, |Reverse(rank)| rank.malus),
@@ -184,7 +188,7 @@ impl Group {
         }
     }
 
-    /// By the best of each. Groups that are compared are of the same level.
+    /// Compares two groups of the same level by their best entries.
     fn compare(&self, other: &Self) -> Ordering {
         match (self, other) {
             (Self::Nodes(one), Self::Nodes(other)) => other.peek().cmp(&one.peek()),
@@ -209,7 +213,7 @@ impl PartialOrd for Branch {
     }
 }
 
-/// The tasks of a branch decide before what is within it, and failures before both.
+/// Orders branches by penalty, then by task count, then by their contents.
 impl Ord for Branch {
     fn cmp(&self, other: &Self) -> Ordering {
         let key = |branch: &Self| (branch.group.malus(), branch.tasks);

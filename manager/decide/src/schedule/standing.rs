@@ -1,5 +1,5 @@
-//! How a service stands on each node: its tasks there, its recent failures, whether its image is there, and what its affinities say. Derived from the tasks of the
-//! view, so that every leader ranks alike.
+//! A service's statistics for each node: its tasks, recent failures, image presence and affinity
+//! score. They are derived from the view's tasks, so every leader ranks nodes the same way.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,28 +11,29 @@ use super::affinity::Affinities;
 use super::fleet::Fleet;
 use crate::ascending::Ascending;
 
-/// How long a failure counts against a node. Swarm's value.
+/// How long a failure counts against a node, as in Swarm.
 const MEMORY: Duration = Duration::from_secs(300);
-/// From so many recent failures on, a node is taken last. Swarm's value.
+/// The number of recent failures at which a node is ranked last, as in Swarm.
 const MANY: u32 = 5;
 
-/// What a service has on the nodes of a fleet, in the fleet's order.
+/// A service's statistics for each node, in node set order.
 #[derive(Debug, Clone)]
 pub struct Standing {
-    /// Its tasks there.
+    /// The number of the service's tasks.
     pub(super) tasks: Vec<u32>,
-    /// How many of them are to be replaced by others, which wait or start beside them: they are there, and will not be for long.
+    /// The number of those tasks that will soon stop, because their replacement is pending or
+    /// starting.
     pub(super) leaving: Vec<u32>,
     pub(super) failures: Vec<u32>,
-    /// Whether the node could not run its tasks at all lately, such as for want of the image.
+    /// Whether the node recently rejected a task, for example because it could not pull the image.
     pub(super) rejects: Vec<bool>,
-    /// Whether tasks show that the node has the image; empty when none does.
+    /// Whether the node's tasks show that it has the image. Empty if no node has it.
     pub(super) images: Vec<bool>,
     pub(super) affinities: Affinities,
 }
 
 impl Standing {
-    /// A service that has nothing anywhere.
+    /// Returns the statistics of a service without tasks.
     #[must_use]
     pub fn none(fleet: &Fleet) -> Self {
         let zeros = vec![0; fleet.rooms.len()];
@@ -47,7 +48,8 @@ impl Standing {
         }
     }
 
-    /// From the tasks of the service, by slot; failures of other specs do not count.
+    /// Computes the statistics from a service's tasks, sorted by slot. Failures of other specs do
+    /// not count.
     pub(crate) fn of(fleet: &Fleet, tasks: &[Arc<Task>], version: Version, now: Timestamp) -> Self {
         let mut standing = Self::none(fleet);
         for slot in tasks.chunk_by(|one, other| one.slot == other.slot) {
@@ -66,7 +68,7 @@ impl Standing {
         standing
     }
 
-    /// Learns which nodes have the image of the tasks that are placed.
+    /// Records which nodes have the image.
     pub(super) fn learn_images(&mut self, fleet: &Fleet, view: &View, image: &str) {
         let mut with_image = view.nodes_with_image(image).map(|node| (node, ())).peekable();
         if with_image.peek().is_some() {
@@ -75,23 +77,24 @@ impl Standing {
         }
     }
 
-    /// Whether a node has yet to fetch the image. Where a task is replaced it was copied ahead ([`crate::ahead`]), or is the same.
+    /// Returns whether a node must still pull the image. On a node where a task is being replaced,
+    /// it was prefetched ([`crate::ahead`]) or is unchanged.
     pub(super) fn lacks_image(&self, node: usize) -> bool {
         self.leaving[node] == 0 && !self.images.get(node).is_some_and(|has| *has)
     }
 
-    /// The tasks that a node has of it and keeps.
+    /// Returns the number of the service's tasks that stay on a node.
     pub(super) fn staying(&self, node: usize) -> u32 {
         self.tasks[node].saturating_sub(self.leaving[node])
     }
 
-    /// The sum of the affinities that a node meets.
+    /// Returns a node's affinity score.
     pub(super) fn affinity(&self, node: usize) -> i32 {
         self.affinities.at(node, self.tasks[node])
     }
 
-    /// What ranks first: zero until the failures are many. A node that could not even start a task is taken last at once: it lacks
-    /// something that others may have.
+    /// Returns a node's failure penalty, which is zero below the threshold. A node that rejected a
+    /// task is penalized immediately, because it lacks something that other nodes may have.
     pub(super) fn malus(&self, node: usize) -> u32 {
         match (self.rejects[node], self.failures[node]) {
             (true, failures) => failures.max(MANY),
@@ -105,7 +108,7 @@ fn is_live(task: &Task) -> bool {
     task.is_wanted() && !task.status.state.is_terminal()
 }
 
-/// By the leader's clock, not the node's.
+/// Returns whether a task failed recently, by the leader's clock.
 fn is_recent_failure(task: &Task, version: Version, now: Timestamp) -> bool {
     matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
         && task.spec_version == version

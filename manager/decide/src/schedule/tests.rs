@@ -1,4 +1,4 @@
-//! Properties of placing, over fleets and demands of all kinds.
+//! Property tests of the scheduler, over random node sets and requirements.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::{constraint, testbed};
 mod lives;
 mod stories;
 
-/// A node that may be small, closed, away or labelled.
+/// Generates a node that may be small, drained, down or labeled.
 fn some_node() -> impl Strategy<Value = Node> {
     let state = prop::sample::select(vec![NodeState::Ready, NodeState::Ready, NodeState::Ready, NodeState::Down, NodeState::Unknown]);
     let availability = prop::sample::select(vec![Availability::Active, Availability::Active, Availability::Active, Availability::Drain]);
@@ -45,7 +45,7 @@ fn some_pool() -> impl Strategy<Value = GenericPools> {
     prop::option::of(pool).prop_map(|pool| pool.into_iter().map(|pool| ("gpu".to_owned(), pool)).collect())
 }
 
-/// Placement that says much: preferences, affinities, ranking, platforms.
+/// Generates a placement with preferences, affinities, ranking and platforms.
 fn some_placement() -> impl Strategy<Value = Placement> {
     let levels = prop::sample::subsequence(vec!["node.labels.zone", "node.platform.arch"], 0..=2);
     let wishes =
@@ -82,14 +82,14 @@ fn nodes() -> impl Strategy<Value = Vec<Arc<Node>>> {
         .prop_map(|nodes| nodes.into_iter().map(|(number, node)| Arc::new(Node { id: testbed::node_id(number), ..node })).collect())
 }
 
-/// The standing of a service that has nothing yet, with its affinities to nodes.
+/// Returns the statistics of a service without tasks, including its node affinities.
 fn standing(fleet: &mut Fleet, demand: &Demand) -> Standing {
     let nobody = |_: &Fleet, _: &str| Company::On(std::collections::BTreeSet::new());
     Standing { affinities: Affinities::of(fleet, &demand.placement.affinities, nobody), ..Standing::none(fleet) }
 }
 
-/// The node for one more task, by the words of the ranking alone: of those that fit, the one with the fewest failures, then with the fewest
-/// tasks of the service on all nodes that share its values up to each level, then the best rank.
+/// A naive implementation of the ranking: among suitable nodes, picks the lowest penalty, then the
+/// fewest tasks in the branch at each level, then the best rank.
 fn naive_best(fleet: &Fleet, demand: &Demand, standing: &Standing) -> Option<usize> {
     let path = |room: &Room| demand.levels.iter().map(|level| constraint::value(&room.node, level).into_owned()).collect::<Vec<_>>();
     let paths: Vec<_> = fleet.rooms.iter().map(path).collect();
@@ -109,7 +109,8 @@ fn counts(places: &[NodeId]) -> BTreeMap<NodeId, u64> {
 }
 
 proptest! {
-    /// Nothing is overfilled, nothing is placed where a filter refuses, and what is not placed is refused by every node.
+    /// No node is overcommitted, no task is placed against a filter, and a task is left over only
+    /// if every node rejects it.
     #[test]
     fn placements_fit_and_refusals_are_true(nodes in nodes(), demand in some_demand(), count in 0_usize..40) {
         let mut fleet = Fleet::empty(nodes.clone());
@@ -142,7 +143,7 @@ proptest! {
         prop_assert_eq!(place(&mut one, &demand, &mut standing, count), place(&mut other, &demand, &mut same, count));
     }
 
-    /// The heaps give what looking at every node again for each task would.
+    /// The heaps give the same result as ranking all nodes again for each task.
     #[test]
     fn each_task_goes_to_the_node_that_ranks_best(nodes in nodes(), demand in some_demand(), failing in 0_usize..12, count in 0_usize..30) {
         let mut fleet = Fleet::empty(nodes);
@@ -157,7 +158,7 @@ proptest! {
             let best = naive_best(&plain, &demand, &own);
             let branches = Branches::of(&mut plain, &demand, &own);
             let first = ranks(&plain, &demand, &own).map(|rank| Key::of(rank, &branches)).min().map(|key| key.index());
-            prop_assert_eq!(first, best, "what an explanation calls the best");
+            prop_assert_eq!(first, best, "the explanation ranks the same node first");
             let Some(index) = best else { break };
             plain.rooms[index].take(&demand);
             own.tasks[index] += 1;
@@ -166,7 +167,8 @@ proptest! {
         prop_assert_eq!(places, expected);
     }
 
-    /// No instance is given twice, each task gets as many as it asks for, and named ones are the node's.
+    /// No instance is assigned twice, each task gets the requested number, and named instances
+    /// belong to the node.
     #[test]
     fn instances_are_given_once(nodes in nodes(), demand in some_demand(), count in 0_usize..30) {
         let mut fleet = Fleet::empty(nodes.clone());
@@ -187,7 +189,8 @@ proptest! {
         }
     }
 
-    /// While every node has room, the tasks of sibling branches differ by one at most, whatever the size of the branches.
+    /// While every node has capacity, the task counts of sibling branches differ by at most one,
+    /// regardless of branch size.
     #[test]
     fn branches_are_balanced_at_each_level(zones in prop::collection::vec((0_u8..4, 0_u8..3), 1..12), count in 0_usize..60) {
         let label = |node: &mut Node, key: &str, value: u8| {
@@ -219,7 +222,7 @@ proptest! {
         prop_assert!(by_branch.into_values().all(even));
     }
 
-    /// That the image is there decides between nodes that are equal in all else, and nowhere else.
+    /// Image presence only breaks ties between otherwise equal nodes.
     #[test]
     fn an_image_decides_between_equals_alone(
         nodes in nodes(), demand in some_demand(), images in prop::collection::vec(any::<bool>(), 12), count in 1_usize..30,
@@ -243,7 +246,8 @@ proptest! {
         }
     }
 
-    /// Nodes that are alike get as many tasks of a service as each other, give or take one, in one go or in several.
+    /// The task counts of identical nodes differ by at most one, whether tasks are placed in one
+    /// batch or several.
     #[test]
     fn the_spread_among_equals_differs_by_one_at_most(
         count in 1_u128..12, batches in prop::collection::vec(0_usize..30, 1..5), nano_cpus in 0_u64..1_000, image in 0_usize..12,
@@ -271,7 +275,7 @@ fn own_tasks_rank_before_all_tasks_and_failures_before_both() {
     let numbers: Vec<u128> = places.iter().map(|node| node.bits()).collect();
     assert_eq!(numbers, [1, 2, 1, 2], "node 3 has many failures");
     standing.failures[2] = 4;
-    assert_eq!(place(&mut fleet, &Demand::default(), &mut standing, 1)[0].bits(), 3, "four failures are not many");
+    assert_eq!(place(&mut fleet, &Demand::default(), &mut standing, 1)[0].bits(), 3, "four failures are below the threshold");
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! What a rebalance asks of the fleet: which nodes may have a task of a demand, and whether there is room. It reserves what it plans, so
-//! that the scheduler's filters have the last word there too.
+//! The node set queries that rebalancing needs: which nodes are eligible, and which have capacity.
+//! Planned moves reserve capacity, so the scheduler's filters apply to them too.
 
 use std::sync::Arc;
 
@@ -11,42 +11,42 @@ use crate::constraint;
 use crate::draft::Draft;
 
 impl Fleet {
-    /// The nodes by id, with their places.
+    /// Returns the nodes with their indexes, sorted by ID.
     pub(crate) fn seats(&self) -> impl Iterator<Item = (usize, &Arc<Node>)> {
         self.rooms.iter().map(|room| &room.node).enumerate()
     }
 
-    /// The node at a place.
+    /// Returns the ID of the node at an index.
     pub(crate) fn node_at(&self, place: usize) -> NodeId {
         self.rooms[place].node.id
     }
 
-    /// The place of a node.
+    /// Returns a node's index.
     pub(crate) fn place_of(&self, node: NodeId) -> Option<usize> {
         self.find(node)
     }
 
-    /// Learns all that the filters need to judge a demand.
+    /// Loads the usage data that the filters need for these requirements.
     pub(crate) fn prepare(&mut self, draft: &Draft<'_>, demand: &Demand) {
         self.learn(draft, demand);
     }
 
-    /// Whether a node is one on which the demand's tasks may be, full or not.
+    /// Returns whether a node is eligible, regardless of its free capacity.
     pub(crate) fn admits(&self, place: usize, demand: &Demand) -> bool {
         demand.admits(&self.rooms[place].node)
     }
 
-    /// The node's value at each level of the spread preferences.
+    /// Returns a node's value at each level of the spread preferences.
     pub(crate) fn branch_of(&self, place: usize, demand: &Demand) -> Vec<String> {
         demand.levels.iter().map(|level| constraint::value(&self.rooms[place].node, level).into_owned()).collect()
     }
 
-    /// Whether one more task fits on a node that has `count` of the service.
+    /// Returns whether one more task fits on a node that has `count` tasks of the service.
     pub(crate) fn has_room(&self, place: usize, demand: &Demand, count: u32) -> bool {
         demand.fits(&self.rooms[place], count)
     }
 
-    /// Takes the room of one task.
+    /// Reserves capacity for one task.
     pub(crate) fn reserve(&mut self, place: usize, demand: &Demand) {
         self.rooms[place].take(demand);
     }

@@ -1,8 +1,9 @@
-//! Volumes as the scheduler sees them: a task goes where the data of its volumes is. What is not there yet comes to be on the node that the
-//! task gets, in the same plan; so nobody has to report where data is.
+//! Volume-aware scheduling: a task runs on the node that has its volumes' data. A new volume is
+//! created on the task's node in the same plan, so nodes never need to report where data is.
 //!
-//! The volumes of global services are each node's own. A volume whose node is lost is waited for, unless the service takes a fresh one; so is one
-//! that is on its way to another node, which nobody gets meanwhile.
+//! Each node has its own copy of a global service's volumes. A task waits for a volume on a lost
+//! node, unless its service allows a fresh volume. It also waits for a volume that is being moved,
+//! which no task can use in the meantime.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,23 +18,24 @@ use crate::draft::Draft;
 use crate::template::Facts;
 use crate::{enforce, stopping};
 
-/// The volumes that this pass has made or placed, by name and id.
+/// The volumes that this pass has created or placed, by name and ID.
 pub(super) type Placed = BTreeMap<(String, NamedId), Volume>;
 
-/// A volume that holds a task on some nodes.
+/// A volume that restricts a task to certain nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Tie {
-    /// Its name.
+    /// The volume's name.
     pub(super) volume: String,
-    /// The nodes that have it; none while it moves.
+    /// The nodes that have the volume. Empty while it is being moved.
     pub(super) nodes: Vec<NodeId>,
-    /// The same for people.
+    /// The volume's location, for display after "is on".
     pub(super) place: String,
-    /// The task may go there though the node takes no others: one like it was there, and ended for a move that was taken back.
+    /// Whether the task may run there even if the node accepts no other tasks, because its
+    /// predecessor was stopped for a volume move that was canceled.
     pub(super) returns: bool,
 }
 
-/// What is known of volumes now.
+/// The volumes of one task, including the changes of this pass.
 pub(super) struct Volumes<'a> {
     pub(super) draft: &'a Draft<'a>,
     pub(super) placed: &'a mut Placed,
@@ -42,7 +44,7 @@ pub(super) struct Volumes<'a> {
 }
 
 impl Volumes<'_> {
-    /// What holds the task, before it has a node.
+    /// Returns the volume affinities of a task that has no node yet.
     pub(super) fn ties(&self) -> Vec<Tie> {
         self.spec.task.container.volumes().filter_map(|mount| self.tie(&self.name(mount))).collect()
     }
@@ -71,8 +73,9 @@ impl Volumes<'_> {
         Some(Tie { volume: name.to_owned(), nodes, place: names.join(" and "), returns })
     }
 
-    /// Why the task must not start yet: another one is to end that may still write to a volume of it. Who is wanted beside it shares the volume, unless
-    /// it is of the same slot. A task that is only prepared waits for nobody.
+    /// Returns the reason if the task must wait for a stopping task that may still write to one of
+    /// its volumes. Wanted tasks of other slots share the volume. A task that is only being
+    /// prepared never waits.
     pub(super) fn busy(&self) -> Option<String> {
         let starts = self.task.desired == DesiredState::Running;
         self.spec.task.container.written_volumes().filter(|_| starts).find_map(|mount| {
@@ -80,7 +83,7 @@ impl Volumes<'_> {
             let writer = self.found(&name).iter().find_map(|(id, volume)| self.writer(*id, volume))?;
             let service = self.draft.view.service(writer.service);
             let writer = service.map_or_else(|| format!("task {}", writer.id.short()), |service| writer.name(&service.spec.name));
-            Some(format!("waits for {writer} to end, which has volume {name}"))
+            Some(format!("waiting for {writer} to stop, because it uses volume {name}"))
         })
     }
 
@@ -93,7 +96,7 @@ impl Volumes<'_> {
         self.draft.tasks_on(node).into_iter().find(writes)
     }
 
-    /// The task gets a node: its volumes are there from now on.
+    /// Returns the changes that place the task's volumes on its node.
     pub(super) fn settle(&mut self, node: NodeId) -> Vec<Change> {
         let mut ids = IdStream::new(self.draft.view.index().0, self.task.id.bits());
         let (mut changes, mut given) = (Vec::new(), Vec::new());
@@ -110,7 +113,7 @@ impl Volumes<'_> {
         changes
     }
 
-    /// The volume that a mount gets on a node, and what makes it so.
+    /// Returns the volume that a mount gets on a node, and the change that creates or places it.
     fn settled(&self, mount: &VolumeMount, name: &str, node: NodeId, id: NamedId) -> (NamedId, Volume, Option<Change>) {
         let found = self.found(name);
         let is_here = |volume: &Volume| volume.node == Some(node) || !is_on_node(&volume.options);
@@ -132,11 +135,11 @@ impl Volumes<'_> {
     fn name(&self, mount: &VolumeMount) -> String {
         let node = self.task.node.and_then(|node| self.draft.node(node)).map(|node| &**node);
         let name = Facts { service: self.task.service, spec: self.spec, task: self.task, node }.fill(&mount.name).into_owned();
-        // It becomes a folder, and labels may say anything.
+        // The name becomes a directory name, and label values can contain anything.
         name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c), "-")
     }
 
-    /// The volumes of a name: what this pass says of them goes before what the state says.
+    /// Returns the volumes with a name. This pass's changes override the state.
     fn found(&self, name: &str) -> Vec<(NamedId, Volume)> {
         let known = self.draft.view.volumes_named(name).filter_map(|named| Some((named.id, named.content.volume()?.clone())));
         let mut found: BTreeMap<NamedId, Volume> = known.collect();
@@ -146,8 +149,9 @@ impl Volumes<'_> {
         found.into_iter().collect()
     }
 
-    /// Whether a task comes back to a volume whose move was taken back, before its node is to be empty. One of a job had ended there when the node was
-    /// drained, and would end again.
+    /// Returns whether a task may return to a volume whose move was canceled, before the node's
+    /// drain deadline. Job tasks may not: they were stopped when the node was drained, and would be
+    /// stopped again.
     fn returns(&self, id: NamedId, volume: &Volume) -> bool {
         if !matches!(self.spec.mode, ServiceMode::Replicated { .. }) {
             return false;
@@ -157,8 +161,9 @@ impl Volumes<'_> {
         is_open && self.draft.view.volume_user(id).is_none()
     }
 
-    /// Whether the service goes on without the data: its node was lost long enough ago, and no other task waits for it. Asks the state alone, so
-    /// that what was decided in this very pass is applied before.
+    /// Returns whether the service may continue without the data: the volume's node has been lost
+    /// for long enough, and no other task uses the volume. Reads only the view, so decisions of
+    /// this pass must be applied first.
     fn may_leave(&self, id: NamedId, volume: &Volume) -> bool {
         let (view, policy) = (self.draft.view, self.spec.task.on_node_lost);
         if volume.each_node || !matches!(policy, NodeLoss::Fresh { .. }) {
@@ -173,7 +178,7 @@ impl Volumes<'_> {
     }
 }
 
-/// Whether a task waits for its own node because a volume of it is there.
+/// Returns whether a task must wait for its node because one of its volumes is there.
 pub(super) fn hold(draft: &Draft<'_>, task: &Task) -> bool {
     let is_fresh = || draft.service(task.service).is_some_and(|service| matches!(service.spec.task.on_node_lost, NodeLoss::Fresh { .. }));
     draft.view.waits_with(task).is_some() && !is_fresh()

@@ -1,7 +1,8 @@
-//! Every node and its verdict on a task: the answer to "why does it wait", and to "why there". Pure data for the control API, which asks
-//! for it now and then; it decides nothing.
+//! Explains scheduling decisions with a verdict for every node: why a task is pending, or why it
+//! runs where it does. Computed on demand for the control API; makes no decisions.
 //!
-//! For a task that has its node the table is that of now, as if the task were not there: what its node was ranked by then is not kept.
+//! For a task that already has a node, the explanation reflects the current state without that
+//! task. The ranking at the time of scheduling is not stored.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,31 +24,31 @@ use crate::allocate::pools::Pools;
 use crate::constraint;
 use crate::draft::Draft;
 
-/// What is asked about.
+/// The service or task to explain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Subject {
-    /// A service: the first of its tasks that waits, or one more task when none does.
+    /// A service: its first pending task, or a hypothetical additional task if none is pending.
     Service(ServiceId),
     /// A task.
     Task(TaskId),
 }
 
-/// All nodes with their verdicts.
+/// The verdicts of all nodes for one task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Table {
     /// The service.
     pub service: ServiceId,
-    /// Its name.
+    /// The service's name.
     pub name: String,
-    /// The task that it is about; none when it is about one more task of the service.
+    /// The task being explained, or `None` for a hypothetical additional task.
     pub task: Option<TaskId>,
-    /// Where that task is, when it has been placed.
+    /// The task's node, if it has been scheduled.
     pub placed: Option<NodeId>,
-    /// How many tasks of the service wait for a node.
+    /// The number of the service's pending tasks.
     pub waiting: u64,
-    /// The nodes: those that fit, the best first, then the others by name.
+    /// The suitable nodes, best first, followed by the others by name.
     pub rows: Vec<Row>,
-    /// What would make it fit. Empty when a node fits.
+    /// Suggestions that would make the task schedulable. Empty if a node is suitable.
     pub remedies: Vec<String>,
 }
 
@@ -56,56 +57,56 @@ pub struct Table {
 pub struct Row {
     /// The node.
     pub node: NodeId,
-    /// Its host name.
+    /// The node's hostname.
     pub hostname: String,
     /// The verdict.
     pub verdict: Verdict,
 }
 
-/// What a node says to a task.
+/// Whether a node can run a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// It takes it, and is as good as that.
+    /// The node is suitable, with this score.
     Fits(Score),
-    /// It does not take it: the first reason.
+    /// The node is not suitable. Holds the first filter failure.
     Refused(Refusal),
-    /// It has its task of the global service.
+    /// The node already has a task of the global service.
     HasOne,
-    /// The task belongs on another node.
+    /// The task is bound to another node.
     Bound(NodeId),
 }
 
-/// What a node is ranked by, in the order of its weight.
+/// A node's ranking criteria, most significant first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Score {
-    /// 1 for the best.
+    /// The node's rank, where 1 is the best.
     pub place: u64,
-    /// Recent failures of the service there; they weigh once they are many.
+    /// The service's recent failures on the node. They matter only above a threshold.
     pub failures: u32,
-    /// Its branch at each level of the preferences.
+    /// The node's branch at each level of the spread preferences.
     pub levels: Vec<Level>,
-    /// The weights of the affinities that it meets.
+    /// The sum of the weights of the matching affinities.
     pub affinity: i32,
-    /// Tasks of the service there.
+    /// The number of the service's tasks on the node.
     pub own: u32,
-    /// Free share of what the task reserves, in thousandths.
+    /// The free share of the resources that the task reserves, in thousandths.
     pub free: u32,
-    /// Tasks of all services there.
+    /// The total number of tasks on the node.
     pub tasks: u32,
 }
 
-/// A branch of the preferences.
+/// A node's branch at one level of the spread preferences.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Level {
-    /// Such as `node.labels.zone`.
+    /// The preference's key, such as `node.labels.zone`.
     pub key: String,
-    /// The node's value; empty without the label.
+    /// The node's value, which is empty if it lacks the label.
     pub value: String,
-    /// Tasks of the service on all nodes with that value.
+    /// The number of the service's tasks on all nodes with that value.
     pub tasks: u32,
 }
 
-/// The table for a task or service; none when there is no such thing.
+/// Explains the scheduling of a task or service. Returns `None` if it does not exist.
 #[must_use]
 pub fn why(view: &View, now: Timestamp, subject: Subject) -> Option<Table> {
     let mut case = Case::of(view, subject)?;
@@ -138,11 +139,12 @@ pub fn why(view: &View, now: Timestamp, subject: Subject) -> Option<Table> {
     })
 }
 
-/// Why a node would not take the successor of a task if these volumes were there.
+/// Returns why a node could not run a task's replacement, assuming that `volumes` had been moved
+/// there.
 #[must_use]
 pub fn refusal_after_move(view: &View, now: Timestamp, task: &Task, volumes: &[&str], node: NodeId) -> Option<Refusal> {
     let mut case = Case::of(view, Subject::Task(task.id))?;
-    // What replaces it has the newest spec.
+    // The replacement uses the newest spec.
     case.version = view.service(task.service)?.spec_version;
     case.spec = Arc::clone(view.spec(task.service, case.version)?);
     case.demand = Demand::of(&case.spec);
@@ -164,7 +166,7 @@ impl Row {
     }
 }
 
-/// What is judged.
+/// The task being explained and its requirements.
 struct Case {
     service: ServiceId,
     spec: Arc<ServiceSpec>,
@@ -194,7 +196,7 @@ impl Case {
         Some(Self { service, spec, version, task, tasks, demand, networks, is_global })
     }
 
-    /// The nodes and how the service stands on them, without the task itself.
+    /// Returns the nodes and the service's statistics, excluding the task itself.
     fn look(&self, draft: &Draft<'_>) -> (Fleet, Standing) {
         let mut fleet = Fleet::of(draft);
         fleet.learn(draft, &self.demand);
@@ -207,12 +209,13 @@ impl Case {
         (fleet, standing)
     }
 
-    /// Tasks of the service that count against its limit on a node: a global service has none.
+    /// Returns the number of tasks that count against the per-node limit. A global service has no
+    /// such limit.
     fn count(&self, own: u32) -> u32 {
         if self.is_global { 0 } else { own }
     }
 
-    /// The nodes that fit by their place in the fleet, with their scores.
+    /// Returns the scores of the suitable nodes, by node set index.
     fn scores(&self, fleet: &mut Fleet, standing: &Standing) -> BTreeMap<usize, Score> {
         let branches = Branches::of(fleet, &self.demand, standing);
         let mut keys: Vec<Key> = ranks(fleet, &self.demand, standing).map(|rank| Key::of(rank, &branches)).collect();
@@ -249,7 +252,8 @@ impl Case {
         });
         match (refusal, score) {
             (None, Some(score)) => Verdict::Fits(score.clone()),
-            // Every node that no filter refuses has a score, since a global service has no limit for each node.
+            // Every node that passes the filters has a score, because a global service has no
+            // per-node limit.
             (None, None) => Verdict::Refused(Refusal::Full(self.demand.placement.max_per_node)),
             (Some(refusal), _) => Verdict::Refused(refusal),
         }

@@ -1,4 +1,4 @@
-//! Sidecars and fixed addresses on the simulated cluster.
+//! Tests of sidecars and fixed addresses on the simulated cluster.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ fn sidecar(name: &str, replicas: u64, of: &str) -> ServiceSpec {
     spec
 }
 
-/// Each task of the sidecar that runs, with the one beside it.
+/// Returns each running sidecar task with its network parent.
 fn pairs(bed: &Testbed, sidecar: ServiceId) -> Vec<(Arc<Task>, Arc<Task>)> {
     let view = bed.view();
     let runs = bed.wanted(sidecar).into_iter().filter(|task| task.status.state == TaskState::Running);
@@ -31,20 +31,20 @@ fn all_together(bed: &Testbed, sidecar: ServiceId, count: usize) {
 #[test]
 fn a_sidecar_comes_to_the_task_whose_network_it_shares_and_ends_with_it() {
     let mut bed = Testbed::new(4);
-    // It may be there first, and nothing of it starts too soon.
+    // The sidecar may be created first, and none of its tasks starts early.
     let app = bed.create(2, sidecar("app", 3, "vpn"));
     bed.settle();
-    assert!(bed.wanted(app).iter().all(|task| task.why_unplaced() == Some("shares the network of service vpn, which is not there")));
+    assert!(bed.wanted(app).iter().all(|task| task.why_unplaced() == Some("shares the network of service vpn, which does not exist")));
     let vpn = bed.create(1, spec("vpn", 3));
     bed.settle();
     all_together(&bed, app, 3);
-    // One container crashes: its sidecar follows to the next one.
+    // When a parent crashes, its sidecar follows the replacement.
     let crashed = bed.wanted(vpn)[1].id;
     bed.end(crashed, TaskState::Failed);
     bed.settle();
     all_together(&bed, app, 3);
     assert!(pairs(&bed, app).iter().all(|(_, other)| other.id != crashed));
-    // So do all of them in an update, with whichever order, and when a node is drained or lost.
+    // Sidecars also follow during an update in either order, and when a node is drained or lost.
     bed.update(vpn, |spec| (spec.task.force_update, spec.update.order) = (1, UpdateOrder::StartFirst));
     bed.settle();
     all_together(&bed, app, 3);
@@ -65,11 +65,11 @@ fn a_sidecar_is_updated_beside_the_same_task_and_never_twice_there() {
     bed.update(app, |spec| (spec.task.container.image, spec.update.order) = ("web:2".to_owned(), UpdateOrder::StartFirst));
     bed.settle_checked(|bed| {
         let beside: Vec<TaskId> = pairs(bed, app).iter().map(|(_, other)| other.id).collect();
-        assert!(beside.len() <= 1 || beside[0] != beside[1], "two open the same ports");
+        assert!(beside.len() <= 1 || beside[0] != beside[1], "two tasks would bind the same ports");
     });
     assert_eq!(pairs(&bed, app).iter().map(|(_, other)| other.id).collect::<Vec<_>>(), before);
     let message = bed.view().service(app).unwrap().update.clone().unwrap().message;
-    assert!(message.contains("both would open their ports in the network of service vpn"), "{message}");
+    assert!(message.contains("old and new tasks would bind the same ports in the network of service vpn"), "{message}");
 }
 
 #[test]
@@ -89,11 +89,11 @@ fn what_stands_in_the_way_of_a_sidecar_is_said() {
     let app = bed.create(2, sidecar("app", 2, "vpn"));
     bed.settle();
     let why = |bed: &Testbed| bed.wanted(app).iter().filter_map(|task| task.why_unplaced().map(str::to_owned)).next();
-    assert_eq!(why(&bed).unwrap(), "service vpn has no replica 2 whose network it could share: scale it to 2");
+    assert_eq!(why(&bed).unwrap(), "service vpn has no replica 2 to share a network with: scale it to 2");
     bed.update(vpn, |spec| spec.task.network = NetworkMode::Host);
     bed.settle();
-    assert_eq!(why(&bed).unwrap(), "service vpn has the network of its host: give this one that too, with --network host");
-    assert!(pairs(&bed, app).is_empty(), "the network of a host is not had by asking for that of a service");
+    assert_eq!(why(&bed).unwrap(), "service vpn uses host networking: use --network host for this service too");
+    assert!(pairs(&bed, app).is_empty(), "sharing a service's network never grants host networking");
 }
 
 #[test]
@@ -106,7 +106,8 @@ fn a_service_has_the_address_that_it_asks_for_whoever_came_first() {
         spec.task.networks = wishes(address);
         spec
     };
-    // Made in one go: who asks for no address leaves those that others ask for.
+    // The services are created together. Those without a fixed address must not take one that
+    // another service requests.
     for number in 1..=14 {
         bed.create(number, attached(&format!("any-{number}"), None));
     }
@@ -114,12 +115,13 @@ fn a_service_has_the_address_that_it_asks_for_whoever_came_first() {
     bed.settle();
     let endpoint = |bed: &Testbed| bed.view().service(dns).unwrap().endpoint.clone();
     assert_eq!((endpoint(&bed).vips[&net].octets(), endpoint(&bed).error), ([10, 77, 0, 5], None));
-    // Another one, which a service has: the old one stays, and that is said.
+    // The service requests an address that is in use. It keeps its old address and reports an
+    // error.
     let taken = bed.view().service(service_id(3)).unwrap().endpoint.vips[&net];
     bed.update(dns, |spec| spec.task.networks = wishes(Some(taken.octets())));
     bed.pass();
     assert_eq!(endpoint(&bed).vips[&net].octets(), [10, 77, 0, 5]);
-    assert!(endpoint(&bed).error.unwrap().contains(&format!("the address {taken} of network")));
+    assert!(endpoint(&bed).error.unwrap().contains(&format!("address {taken} in network")));
     bed.remove(ObjectKey::Service(service_id(3)));
     bed.settle();
     assert_eq!((endpoint(&bed).vips[&net], endpoint(&bed).error), (taken, None));

@@ -1,7 +1,9 @@
-//! Anonymous volumes of a stack: mounts without a name, and the paths that an image declares with `VOLUME`.
+//! Anonymous volumes of a stack: mounts without a name, and the paths that an image declares with
+//! `VOLUME`.
 //!
-//! Compose passes such a volume from one container to the next. Here each gets a name with the replica's slot in it, and is an ordinary volume
-//! from then on: it is listed, it ties its replica to a node, and only a user removes it.
+//! Compose passes such a volume from one container to the next. Here each gets a name that includes
+//! the replica's slot, and then behaves as an ordinary volume: it is listed, it binds its replica
+//! to a node, and only a user can remove it.
 
 use std::sync::Arc;
 
@@ -16,7 +18,8 @@ use super::{ServiceWish, Wish, is_of};
 use crate::template::Facts;
 use crate::{constraint, validate};
 
-/// Characters of the service's name and of the path in a volume's name. With the checksum and the slot, a name stays within 63.
+/// The maximum characters of the service name and of the path in a volume name. With the checksum
+/// and the slot, the name stays within 63 characters.
 const SERVICE_CHARACTERS: usize = 26;
 const PATH_CHARACTERS: usize = 16;
 
@@ -34,7 +37,7 @@ impl Wish {
 
 fn name_volumes(view: &View, stack: &str, wish: &mut ServiceWish, old: Option<&Service>) -> Option<String> {
     let kept: Vec<String> = old.iter().flat_map(|old| anonymous(&old.spec)).map(|(mount, _)| mount.target.clone()).collect();
-    // While the image cannot be inspected, the service keeps the volumes that it has.
+    // If the image cannot be inspected, the service keeps its current volumes.
     let declared = wish.image_volumes.clone().unwrap_or_else(|| kept.clone());
     let (mut targets, mut added): (Vec<String>, Vec<String>) =
         ephemeral_paths(&wish.spec.task.container, &declared).into_iter().partition(|target| kept.contains(target));
@@ -58,8 +61,8 @@ fn name_volumes(view: &View, stack: &str, wish: &mut ServiceWish, old: Option<&S
     (!paths.is_empty()).then_some(warning)
 }
 
-/// The paths at which a container gets a volume that is deleted with it: its writable mounts without a name, and those of the image's
-/// `declared` volumes that nothing is mounted on.
+/// Returns the paths at which a container gets a volume that is deleted with it: its writable
+/// unnamed mounts, and the image's `declared` volumes that nothing is mounted on.
 #[must_use]
 pub fn ephemeral_paths(container: &ContainerSpec, declared: &[String]) -> Vec<String> {
     let is_unnamed = |mount: &&Mount| match &mount.kind {
@@ -78,7 +81,7 @@ pub fn ephemeral_paths(container: &ContainerSpec, declared: &[String]) -> Vec<St
     paths
 }
 
-/// Gives the volume at `target` its name, and adds the mount if only the image asks for it.
+/// Names the volume at `target`, and adds the mount if only the image declares it.
 fn name_volume(stack: &str, spec: &mut ServiceSpec, target: &str) {
     let name = volume_name(spec, target);
     let mounts = &mut spec.task.container.mounts;
@@ -91,7 +94,8 @@ fn name_volume(stack: &str, spec: &mut ServiceSpec, target: &str) {
     }
 }
 
-/// A name such as `shop-db_data-1f3a09c2-{{.Task.Slot}}`. Stored data is found by this name, so the scheme must never change.
+/// Returns a name such as `shop-db_data-1f3a09c2-{{.Task.Slot}}`. Stored data is found by this
+/// name, so the scheme must never change.
 fn volume_name(spec: &ServiceSpec, target: &str) -> String {
     let path = normalize(target);
     let fnv = |sum: u32, byte: u8| (sum ^ u32::from(byte)).wrapping_mul(0x0100_0193);
@@ -99,7 +103,7 @@ fn volume_name(spec: &ServiceSpec, target: &str) -> String {
     let service: String = spec.name.chars().take(SERVICE_CHARACTERS).collect();
     let directory = path.rsplit('/').next().unwrap_or_default();
     let directory: String = directory.chars().filter(|c| c.is_ascii_alphanumeric() || "-_".contains(*c)).take(PATH_CHARACTERS).collect();
-    // Each node has its own volumes of a global service.
+    // A global service has separate volumes on each node.
     let slot = if spec.mode.is_global() { "" } else { "-{{.Task.Slot}}" };
     format!("{service}_{directory}-{checksum:08x}{slot}")
 }
@@ -115,14 +119,15 @@ fn anonymous(spec: &ServiceSpec) -> impl Iterator<Item = (&Mount, &VolumeMount)>
     })
 }
 
-/// The current tasks of a service that are on a node that is not down.
+/// Returns the service's wanted tasks on nodes that are not down.
 fn placed<'v>(view: &'v View, service: &Service) -> impl Iterator<Item = (&'v Arc<Task>, &'v Arc<Node>)> {
     let tasks = view.tasks_of_service(service.id).filter(|task| task.is_wanted());
     tasks.filter_map(|task| Some((task, view.node(task.node?)?))).filter(|(_, node)| node.status.state != NodeState::Down)
 }
 
-/// The volumes to create when `spec` gives a running service further anonymous volumes. Each is placed on the node of its replica, so that the
-/// next task starts there and takes over the data that the present container has at that path.
+/// Returns the volumes to create when `spec` adds anonymous volumes to a running service. Each is
+/// placed on its replica's node, so that the next task starts there and takes over the current
+/// container's data at that path.
 pub(super) fn inherited(view: &View, old: &Service, spec: &ServiceSpec, author: &Author, ids: &mut IdStream) -> Vec<Named> {
     let mut volumes: Vec<Named> = Vec::new();
     // The tasks of a global service stay on their nodes anyway.

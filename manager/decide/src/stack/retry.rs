@@ -1,9 +1,10 @@
-//! Which services a deploy starts again although their files have not changed: those that failed and that nothing else would start.
+//! Decides which unchanged services a deploy restarts: those that failed and that nothing else
+//! would restart.
 
 use cluster_state::View;
 use cluster_types::{RestartCondition, Service, Task, TaskState};
 
-/// Whether the service needs new tasks to become healthy.
+/// Returns whether the service needs new tasks to become healthy.
 pub(super) fn is_needed(view: &View, service: &Service) -> bool {
     let tasks = || view.tasks_of_service(service.id).filter(|task| task.is_wanted());
     let policy = &service.spec.task.restart;
@@ -11,7 +12,8 @@ pub(super) fn is_needed(view: &View, service: &Service) -> bool {
         // A scheduled job runs again at its own time.
         Some(_) if service.spec.schedule.is_some() => false,
         Some(job) if job.ended.is_some() => job.completed < job.wanted,
-        // A run that only waits to retry could wait for minutes. One that is at work is never interrupted.
+        // A run that is only backing off could wait for minutes. An active run is never
+        // interrupted.
         Some(_) => tasks().any(|task| is_backing_off(task)) && tasks().all(|task| is_backing_off(task) || task.status.state.is_terminal()),
         None if service.spec.mode.is_job() => false,
         None => tasks().any(|task| match policy.condition {
@@ -38,7 +40,8 @@ mod tests {
     const JOB: ServiceMode = ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 };
     const SERVICE: ServiceMode = ServiceMode::Replicated { replicas: 1 };
 
-    /// Deploys a service, ends its task in this state, and counts the changes of the same deploy again.
+    /// Deploys a service, ends its task in the state `end`, and returns the number of changes that
+    /// deploying again would make.
     fn changes_after(mode: ServiceMode, condition: RestartCondition, end: Option<TaskState>) -> usize {
         let (mut bed, mut spec) = (Testbed::new(1), spec("app", 1));
         spec.labels.insert(STACK_LABEL.to_owned(), "shop".to_owned());

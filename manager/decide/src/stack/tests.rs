@@ -1,4 +1,4 @@
-//! A stack is made, left alone, changed and taken away, each as a list of changes that one entry takes.
+//! Tests of creating, redeploying, changing and removing a stack, each as one atomic log entry.
 
 use cluster_state::State;
 use cluster_types::*;
@@ -17,7 +17,7 @@ fn wish(names: &[&str]) -> Wish {
     Wish { name: "shop".to_owned(), networks: vec![network], services: names.iter().map(service).collect(), keeps_others: false }
 }
 
-/// As people do by hand.
+/// Scales a service manually.
 fn scale(state: &mut State, name: &str, replicas: u64) {
     let service = state.view().service_by_name(name).cloned().unwrap();
     let spec = ServiceSpec { mode: ServiceMode::Replicated { replicas }, ..ServiceSpec::clone(&service.spec) };
@@ -70,7 +70,7 @@ fn the_same_files_again_change_nothing_and_others_only_what_differs() {
     assert_eq!(told(&deploy(&mut state, &wish(&["web", "db"]))), ["+network shop-default", "+service shop-web", "+service shop-db"]);
     assert_eq!(deploy(&mut state, &wish(&["web", "db"])), Plan::default());
 
-    // People have scaled one, and the files say nothing else.
+    // One service is scaled manually, and the files set no replica count.
     scale(&mut state, "shop-web", 7);
     let seen = state.index();
     let mut next = wish(&["web"]);
@@ -81,7 +81,7 @@ fn the_same_files_again_change_nothing_and_others_only_what_differs() {
     assert_eq!(told(&deploy(&mut state, &Wish { name: "shop".to_owned(), ..Wish::default() })), ["-service shop-web"]);
 }
 
-/// Files of a folder, as the client sends them.
+/// Adds a volume that is populated from a directory, as the client sends it.
 fn filled(wish: &mut Wish, numbers: &[u64]) {
     let container = &mut wish.services[0].spec.task.container;
     let volume = VolumeMount { name: "shop_data".to_owned(), ..VolumeMount::default() };
@@ -114,7 +114,7 @@ fn a_volume_that_is_there_keeps_its_files_and_its_users_their_tasks() {
     filled(&mut later, &[2, 2]);
     deploy(&mut state, &first);
     apply(&mut state, 0, [write(2)]);
-    // Nothing is there yet that could be lost.
+    // The volume does not exist yet, so no data can be lost.
     assert_eq!(told(&deploy(&mut state, &later)), ["~service shop-web"]);
     let volume = Volume { node: Some(NodeId::from_bits(1)), ..Volume::default() };
     apply(&mut state, 0, [Change::Create(Object::Named(named(6, "shop_data", Content::Volume(volume)).into()))]);
@@ -125,7 +125,7 @@ fn a_volume_that_is_there_keeps_its_files_and_its_users_their_tasks() {
     assert_eq!(spec.task.container.values.iter().map(|value| value.number).collect::<Vec<_>>(), [2, 2]);
 }
 
-/// What is free once all is done is enough: the order of the files must not matter.
+/// Ports only need to be free in the final state, so the order of the services must not matter.
 #[test]
 fn services_swap_their_ports_and_a_renamed_one_takes_its_own_along() {
     let published =
@@ -153,7 +153,7 @@ fn what_cannot_be_is_told_with_its_name_and_nothing_is_planned() {
     wish.services[2].spec.task.container.image = "NOT AN IMAGE".to_owned();
     let problems = plan(&state.view(), &wish, &Author::default(), 1).unwrap_err();
     let told: Vec<String> = problems.iter().map(ToString::to_string).collect();
-    for (said, part) in told.iter().zip(["not of this stack", "there is no network elsewhere", "shop-api.task.container.image"]) {
+    for (said, part) in told.iter().zip(["does not belong to this stack", "network elsewhere does not exist", "shop-api.task.container.image"]) {
         assert!(said.contains(part), "{told:?}");
     }
     assert_eq!(told.len(), 3);

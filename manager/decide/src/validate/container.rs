@@ -1,4 +1,4 @@
-//! The container: image, what runs in it, its names and its name resolution.
+//! Validates a container spec: its image, process, hostnames and DNS settings.
 
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -12,7 +12,7 @@ use crate::template;
 pub(super) fn check(problems: &mut Problems, task: &TaskSpec) {
     let container = &task.container;
     if let Err(error) = ImageRef::from_str(&container.image) {
-        problems.add("image", format!("{} is not an image: {}", Words(&container.image), error.reason));
+        problems.add("image", format!("{} is not a valid image reference: {}", Words(&container.image), error.reason));
     }
     process(problems, container);
     names(problems, container);
@@ -23,7 +23,7 @@ pub(super) fn check(problems: &mut Problems, task: &TaskSpec) {
     isolation::check(problems, container);
     logging::check(problems, &container.logging);
     if task.network == NetworkMode::None && container.hosts.iter().any(|line| line.ends_with(HOST_GATEWAY)) {
-        problems.add("hosts", "names its host, which a container without a network cannot reach");
+        problems.add("hosts", "host-gateway cannot be used by a container without a network");
     }
     health::check(problems, container);
     duration(problems, "stop_grace", container.stop_grace);
@@ -32,16 +32,16 @@ pub(super) fn check(problems: &mut Problems, task: &TaskSpec) {
 fn process(problems: &mut Problems, container: &ContainerSpec) {
     let command = container.command.as_deref().unwrap_or_default();
     if command.first().is_some_and(String::is_empty) {
-        problems.add("command[0]", "is empty: name a program, or give no command at all");
+        problems.add("command[0]", "must not be empty: specify an executable, or omit the command");
     }
     problems.each("command", command, |problems, text| nul(problems, text));
     problems.each("args", &container.args, |problems, text| nul(problems, text));
     problems.each("env", &container.env, |problems, variable| {
         nul(problems, variable);
         match variable.split_once('=') {
-            None => problems.add("", format!("{} has no `=`: write KEY=VALUE", Words(variable))),
-            // The value may be a secret: it is not repeated.
-            Some(("", _)) => problems.add("", "has no name before the `=`: write KEY=VALUE"),
+            None => problems.add("", format!("{} has no `=`: use KEY=VALUE", Words(variable))),
+            // The value may be a secret, so it is not included in the message.
+            Some(("", _)) => problems.add("", "has no name before the `=`: use KEY=VALUE"),
             Some((key, value)) => {
                 if let Some(problem) = template::problem(value) {
                     problems.add("", format!("{} {problem}", Words(key)));
@@ -53,11 +53,11 @@ fn process(problems: &mut Problems, container: &ContainerSpec) {
         problems.add("dir", format!("{} {reason}", Words(dir)));
     }
     if let Some(user) = container.user.as_ref().filter(|user| !is_user(user)) {
-        problems.add("user", format!("{} is not a user: write USER or USER:GROUP, names or numbers", Words(user)));
+        problems.add("user", format!("{} is not a valid user: use USER or USER:GROUP, with names or numeric IDs", Words(user)));
     }
     problems.each("groups", &container.groups, |problems, group| {
         if !is_account(group) {
-            problems.add("", format!("{} is not a group: write a name or a number", Words(group)));
+            problems.add("", format!("{} is not a valid group: use a name or a numeric ID", Words(group)));
         }
     });
 }
@@ -66,24 +66,24 @@ fn names(problems: &mut Problems, container: &ContainerSpec) {
     if let Some(problem) = container.hostname.as_deref().and_then(template::problem) {
         problems.add("hostname", problem);
     } else if let Some(name) = container.hostname.as_ref().filter(|name| !template::has_field(name) && !words::is_host_name(name)) {
-        problems.add("hostname", format!("{} is not a host name: use at most 63 letters, digits, - and .", Words(name)));
+        problems.add("hostname", format!("{} is not a valid hostname: use at most 63 letters, digits, - and .", Words(name)));
     }
     problems.each("hosts", &container.hosts, |problems, line| match line.split_once(':') {
         Some((name, address)) if words::is_host_name(name) && (address == HOST_GATEWAY || address.parse::<IpAddr>().is_ok()) => {}
-        Some(_) | None => problems.add("", format!("{} is not a name and an address: write NAME:ADDRESS", Words(line))),
+        Some(_) | None => problems.add("", format!("{} is not a valid host entry: use NAME:ADDRESS", Words(line))),
     });
     if let Some(domain) = container.domain.as_ref().filter(|domain| !words::is_host_name(domain)) {
-        problems.add("domain", format!("{} is not a domain: write it like shop.example", Words(domain)));
+        problems.add("domain", format!("{} is not a valid domain: use a name such as shop.example", Words(domain)));
     }
     problems.each("dns_search", &container.dns_search, |problems, domain| {
         if domain != "." && !words::is_host_name(domain.trim_end_matches('.')) {
-            problems.add("", format!("{} is not a domain: write it like shop.example", Words(domain)));
+            problems.add("", format!("{} is not a valid domain: use a name such as shop.example", Words(domain)));
         }
     });
     problems.each("dns_options", &container.dns_options, |problems, option| {
         let is_word = !option.is_empty() && option.chars().all(|c| c.is_ascii_alphanumeric() || "-_:".contains(c));
         if !is_word {
-            problems.add("", format!("{} is not an option of the name resolver: write it like timeout:2", Words(option)));
+            problems.add("", format!("{} is not a valid DNS option: use a resolver option such as timeout:2", Words(option)));
         }
     });
     problems.each("dns", &container.dns, |problems, server| {
@@ -95,7 +95,7 @@ fn names(problems: &mut Problems, container: &ContainerSpec) {
 
 fn nul(problems: &mut Problems, text: &str) {
     if words::has_nul(text) {
-        problems.add("", "has a NUL character in it, which ends a text for the kernel");
+        problems.add("", "must not contain a NUL character");
     }
 }
 
@@ -106,7 +106,7 @@ fn is_user(user: &str) -> bool {
     }
 }
 
-/// A name or a number as `/etc/passwd` and `/etc/group` can have it.
+/// Returns whether the text is a valid name or ID for `/etc/passwd` and `/etc/group`.
 fn is_account(text: &str) -> bool {
     !text.is_empty() && text.len() <= 256 && !text.contains(|c: char| c == ':' || c.is_whitespace() || c.is_control())
 }

@@ -1,4 +1,4 @@
-//! Health and readiness checks: a program that can be run, and times that make sense.
+//! Validates health and readiness checks: their command and their durations.
 
 use std::time::Duration;
 
@@ -7,9 +7,9 @@ use cluster_types::{ContainerSpec, HealthSpec, HealthTest};
 use super::words;
 use super::{Problems, duration};
 
-/// Shortest interval and timeout. Docker: 1 ms, which nothing can keep.
+/// The minimum interval and timeout. Docker allows 1 ms, which cannot be met in practice.
 const SHORTEST: Duration = Duration::from_millis(10);
-/// Most failures in a row that can be asked for.
+/// The maximum number of retries.
 const RETRIES: u32 = 1_000;
 
 pub(super) fn check(problems: &mut Problems, container: &ContainerSpec) {
@@ -18,7 +18,7 @@ pub(super) fn check(problems: &mut Problems, container: &ContainerSpec) {
         problems.within("readiness", |problems| {
             spec(problems, readiness);
             if matches!(readiness.test, HealthTest::Inherit | HealthTest::None) {
-                problems.add("test", "names no program: images know health checks only");
+                problems.add("test", "a command is required, because images define only health checks");
             }
         });
     }
@@ -27,8 +27,8 @@ pub(super) fn check(problems: &mut Problems, container: &ContainerSpec) {
 fn spec(problems: &mut Problems, spec: &HealthSpec) {
     match &spec.test {
         HealthTest::Inherit | HealthTest::None => {}
-        HealthTest::Cmd(command) if command.first().is_none_or(String::is_empty) => problems.add("test", "names no program"),
-        HealthTest::CmdShell(line) if line.trim().is_empty() => problems.add("test", "is an empty line: give a command, or no check"),
+        HealthTest::Cmd(command) if command.first().is_none_or(String::is_empty) => problems.add("test", "a command is required"),
+        HealthTest::CmdShell(line) if line.trim().is_empty() => problems.add("test", "must not be empty: specify a command, or remove the check"),
         HealthTest::Cmd(words) if words.iter().any(|word| words::has_nul(word)) => problems.add("test", NUL),
         HealthTest::CmdShell(line) if words::has_nul(line) => problems.add("test", NUL),
         HealthTest::Cmd(_) | HealthTest::CmdShell(_) => {}
@@ -42,15 +42,15 @@ fn spec(problems: &mut Problems, spec: &HealthSpec) {
     for (field, time) in times.into_iter().filter_map(|(field, time)| Some((field, time?))) {
         duration(problems, field, time);
         if !time.is_zero() && time < SHORTEST {
-            problems.add(field, format!("is too short: at least {} ms, or 0 for the default", SHORTEST.as_millis()));
+            problems.add(field, format!("must be at least {} ms, or 0 for the default", SHORTEST.as_millis()));
         }
     }
     if spec.retries.is_some_and(|retries| retries > RETRIES) {
-        problems.add("retries", format!("are too many: at most {RETRIES}, or 0 for the default"));
+        problems.add("retries", format!("must be at most {RETRIES}, or 0 for the default"));
     }
 }
 
-const NUL: &str = "has a NUL character in it, which ends a text for the kernel";
+const NUL: &str = "must not contain a NUL character";
 
 #[cfg(test)]
 mod tests {
@@ -80,7 +80,7 @@ mod tests {
         let fields: Vec<_> = found.iter().map(|problem| problem.split(':').next().unwrap()).collect();
         assert_eq!(fields, ["health.test", "health.interval", "readiness.retries", "readiness.test"]);
         assert!(
-            problems(&ContainerSpec { health: shell(" "), ..ContainerSpec::default() })[0].starts_with("health.test: is an empty line")
+            problems(&ContainerSpec { health: shell(" "), ..ContainerSpec::default() })[0].starts_with("health.test: must not be empty")
         );
         assert_eq!(problems(&ContainerSpec { health: shell("a\0b"), ..ContainerSpec::default() }).len(), 1);
     }

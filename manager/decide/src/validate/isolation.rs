@@ -1,5 +1,5 @@
-//! What a container is given of its host: devices that can be named, and nothing that contradicts itself. Whether the caller may give it is
-//! for [`crate::reach`].
+//! Validates a container's host access settings: devices must be well formed, and settings must not
+//! conflict. [`crate::reach`] covers whether the caller may grant them.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use super::mounts::{components, is_plain};
 use super::words::Words;
 use crate::reach::DOCKER_ACCESS;
 
-/// What each container has in its `/dev` already.
+/// The entries that every container already has in `/dev`.
 const OWN: [&str; 16] = [
     "console", "core", "fd", "full", "mqueue", "null", "ptmx", "pts", "random", "shm", "stderr", "stdin", "stdout", "tty", "urandom",
     "zero",
@@ -25,24 +25,24 @@ pub(super) fn check(problems: &mut Problems, container: &ContainerSpec) {
             if device.source.starts_with('/') {
                 mounted(problems, device);
             } else if !is_cdi(&device.source) {
-                problems.add("source", format!("{} is no device: write a path such as /dev/snd", Words(&device.source)));
+                problems.add("source", format!("{} is not a device: use a path such as /dev/snd", Words(&device.source)));
             }
             let place = if device.target.is_empty() { &device.source } else { &device.target };
             if !targets.insert(components(place)) {
-                problems.add("target", format!("{} is there twice", Words(place)));
+                problems.add("target", format!("{} is specified twice", Words(place)));
             }
         });
     }
     problems.each("isolation.device_rules", &isolation.device_rules, |problems, rule| {
         if DeviceRule::parse(rule).is_none() {
-            problems.add("", format!("{} is no rule for devices: write it like `c 189:* rmw`", Words(rule)));
+            problems.add("", format!("{} is not a valid device rule: use the form `c 189:* rmw`", Words(rule)));
         }
     });
     if let Some(access) = container.labels.get(DOCKER_ACCESS).filter(|access| !["none", "read", "full"].contains(&access.as_str())) {
-        problems.add("labels", format!("{DOCKER_ACCESS} is {}: write none, read or full", Words(access)));
+        problems.add("labels", format!("{DOCKER_ACCESS} cannot be {}: use none, read or full", Words(access)));
     }
     if isolation.has(Shared::Uts) && (container.hostname.is_some() || container.domain.is_some()) {
-        problems.add("hostname", "the container has the name of its host: leave one of the two out");
+        problems.add("hostname", "a hostname or domain cannot be set when the container shares the host's UTS namespace: remove one of the settings");
     }
 }
 
@@ -52,17 +52,18 @@ fn mounted(problems: &mut Problems, device: &DeviceMount) {
         if let Err(reason) = is_plain(path) {
             problems.add(field, format!("{} {reason}", Words(path)));
         } else if parts.len() < 2 || parts[0] != "dev" {
-            problems.add(field, format!("{} is not below /dev, where devices are", Words(path)));
+            problems.add(field, format!("{} must be under /dev", Words(path)));
         } else if field == "target" && OWN.contains(&parts[1]) {
-            problems.add(field, format!("{}: each container has its own there", Words(path)));
+            problems.add(field, format!("{} already exists in every container", Words(path)));
         }
     }
     if !is_access(&device.access) {
-        problems.add("access", format!("{} is not what may be done with a device: use some of r, w and m", Words(&device.access)));
+        problems.add("access", format!("{} is not a valid set of device permissions: use any of r, w and m", Words(&device.access)));
     }
 }
 
-/// `vendor.com/class=name`, which a file of the host explains.
+/// Returns whether the text is a CDI device name (`vendor.com/class=name`), which a file on the
+/// host defines.
 fn is_cdi(text: &str) -> bool {
     let parts = text.split_once('=').and_then(|(kind, name)| Some((kind.split_once('/')?, name)));
     parts.is_some_and(|((vendor, class), name)| [vendor, class, name].iter().all(|part| !part.is_empty()))

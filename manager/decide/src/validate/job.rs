@@ -1,4 +1,5 @@
-//! The mode of a service, and when it runs by itself. Update and rollback settings of a job are not used, and not refused.
+//! Validates a service's mode and schedule. A job's update and rollback settings are accepted but
+//! ignored.
 
 use cluster_types::{ServiceMode, ServiceSpec, limits};
 
@@ -18,7 +19,7 @@ pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
         }
         ServiceMode::Global | ServiceMode::GlobalJob if spec.task.placement.max_per_node > 0 => {
             problems
-                .add("task.placement.max_per_node", "has no meaning for a global service, which has one task on each node: leave it out");
+                .add("task.placement.max_per_node", "does not apply to a global service, which has one task per node: remove it");
         }
         ServiceMode::Global | ServiceMode::GlobalJob => {}
     }
@@ -27,7 +28,7 @@ pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
 
 fn at_most(problems: &mut Problems, field: &str, number: u64) {
     if number > limits::REPLICAS {
-        problems.add(field, format!("{number} are too many: at most {} are allowed", limits::REPLICAS));
+        problems.add(field, format!("{number} exceeds the maximum of {}", limits::REPLICAS));
     }
 }
 
@@ -35,7 +36,7 @@ fn schedule(problems: &mut Problems, spec: &ServiceSpec) {
     let Some(schedule) = &spec.schedule else { return };
     if !spec.mode.is_job() {
         problems
-            .add("schedule", format!("is for jobs: a {} service runs all the time; use replicated-job or global-job", spec.mode.word()));
+            .add("schedule", format!("only jobs can have a schedule, but this is a {} service: use replicated-job or global-job", spec.mode.word()));
     }
     if let Err(error) = Clock::new(schedule) {
         let field = match error {

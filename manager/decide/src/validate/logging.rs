@@ -1,4 +1,4 @@
-//! Where the output of a container goes: options that the driver has, each with a value that it can use.
+//! Validates logging settings: the driver must support each option and its value.
 
 use cluster_types::LogDriver;
 use cluster_types::logging::{KEPT, Logging, SYSLOG_FACILITIES, SYSLOG_FORMATS, TAG_FIELDS};
@@ -6,9 +6,9 @@ use cluster_types::logging::{KEPT, Logging, SYSLOG_FACILITIES, SYSLOG_FORMATS, T
 use super::Problems;
 use super::words::{Words, has_nul};
 
-/// Fewest bytes of a file: one that is full with each line would only make work.
+/// The minimum size of a log file. A smaller file could be rotated after every line.
 const FILE_BYTES: u64 = 4 << 10;
-/// Most files of one log.
+/// The maximum number of files per log.
 const FILES: u64 = 1_000;
 
 pub(super) fn check(problems: &mut Problems, logging: &Logging) {
@@ -18,7 +18,7 @@ pub(super) fn check(problems: &mut Problems, logging: &Logging) {
         }
     }
     if let Err(reason) = logging.receiver() {
-        problems.add("logging.options", format!("the log driver {}: {reason}", logging.driver.word()));
+        problems.add("logging.options", format!("log driver {}: {reason}", logging.driver.word()));
     }
 }
 
@@ -26,8 +26,8 @@ fn unusable(driver: LogDriver, option: &str, value: &str) -> Option<String> {
     if !driver.knows(option) {
         let kept: &[&str] = if driver == LogDriver::None { &[] } else { &KEPT };
         let all = [driver.options(), kept].concat();
-        let has = if all.is_empty() { "it has none".to_owned() } else { format!("it has {}", all.join(", ")) };
-        return Some(format!("is no option of the log driver {}: {has}", driver.word()));
+        let has = if all.is_empty() { "it has no options".to_owned() } else { format!("valid options are {}", all.join(", ")) };
+        return Some(format!("is not an option of the log driver {}: {has}", driver.word()));
     }
     let wrong = match option {
         "max-size" => !cluster_types::bytes::parse_bytes(value).is_ok_and(|bytes| bytes >= FILE_BYTES),
@@ -44,12 +44,12 @@ fn unusable(driver: LogDriver, option: &str, value: &str) -> Option<String> {
         "max-file" => format!("a number from 1 to {FILES}"),
         "syslog-facility" => format!("one of {}", SYSLOG_FACILITIES.join(", ")),
         "syslog-format" => format!("one of {}", SYSLOG_FORMATS[1..].join(", ")),
-        _ => format!("a text in a line, with the fields {}", TAG_FIELDS.map(|field| format!("{{{{{field}}}}}")).join(", ")),
+        _ => format!("a single line of text with any of the fields {}", TAG_FIELDS.map(|field| format!("{{{{{field}}}}}")).join(", ")),
     };
     wrong.then(|| format!("cannot be {}: use {right}", Words(value)))
 }
 
-/// Whether all its fields are known.
+/// Returns whether a tag uses only known template fields.
 fn is_filled(tag: &str) -> bool {
     let left = TAG_FIELDS.iter().fold(tag.to_owned(), |left, field| left.replace(&format!("{{{{{field}}}}}"), ""));
     !left.contains("{{")

@@ -1,4 +1,5 @@
-//! Mounts: absolute paths that stay where they say, and nothing over what the runtime itself mounts.
+//! Validates mounts: paths must be absolute and free of `..`, and must not cover the runtime's own
+//! mounts.
 
 use std::collections::BTreeSet;
 
@@ -8,9 +9,9 @@ use super::words::{self, Words};
 use super::{Problems, volumes};
 use crate::template;
 
-/// The runtime mounts these and masks parts of them; a mount in there could undo it.
+/// The runtime mounts these and masks parts of them. A mount inside them could undo the masking.
 const KERNEL: [&str; 2] = ["proc", "sys"];
-/// Longest path that the kernel takes, in bytes.
+/// The longest path that the kernel accepts.
 const PATH_BYTES: usize = 4_095;
 
 pub(super) fn check(problems: &mut Problems, mounts: &[Mount]) {
@@ -20,7 +21,7 @@ pub(super) fn check(problems: &mut Problems, mounts: &[Mount]) {
             source(problems, &mount.kind);
             target(problems, &mount.target);
             if !targets.insert(components(&mount.target)) {
-                problems.add("target", format!("{} has another mount already", Words(&mount.target)));
+                problems.add("target", format!("{} is already the target of another mount", Words(&mount.target)));
             }
         });
     }
@@ -38,7 +39,7 @@ fn source(problems: &mut Problems, kind: &MountKind) {
         MountKind::Volume(volume) => volumes::mount(problems, volume),
         MountKind::Tmpfs { size, mode } => {
             if *size == Some(0) {
-                problems.add("size", "must be more than nothing: leave it out for half of the memory");
+                problems.add("size", "must be greater than 0: omit it to use half of the memory");
             }
             if mode.is_some_and(|mode| mode > 0o7777) {
                 problems.add("mode", "must be from 0 to 7777 (octal)");
@@ -47,35 +48,35 @@ fn source(problems: &mut Problems, kind: &MountKind) {
     }
 }
 
-/// Whether something can be mounted at a path.
+/// Validates a mount target.
 pub(super) fn target(problems: &mut Problems, target: &str) {
     let components = components(target);
     if let Err(reason) = is_plain(target) {
         problems.add("target", format!("{} {reason}", Words(target)));
     } else if components.is_empty() {
-        problems.add("target", "cannot be `/`: the container's own root is there");
+        problems.add("target", "cannot be `/`, which is the container's root file system");
     } else if components == ["dev"] {
-        problems.add("target", "cannot be `/dev`: the container's own devices are there; mount below it, such as on /dev/shm");
+        problems.add("target", "cannot be `/dev`, which holds the container's devices: use a path under it, such as /dev/shm");
     } else if KERNEL.contains(&components[0]) {
-        problems.add("target", format!("{} is the kernel's: nothing can be mounted in /proc or /sys", Words(target)));
+        problems.add("target", format!("{} is not allowed: nothing can be mounted in /proc or /sys", Words(target)));
     }
 }
 
-/// Whether a path is absolute and leads where it reads.
+/// Checks that a path is absolute, has no `..` or NUL, and is not too long.
 pub(super) fn is_plain(path: &str) -> Result<(), &'static str> {
     if !path.starts_with('/') {
-        return Err("is not an absolute path: begin it with /");
+        return Err("is not an absolute path: it must start with /");
     }
     if path.split('/').any(|part| part == "..") {
-        return Err("has `..` in it: write the path without");
+        return Err("must not contain `..`");
     }
     if words::has_nul(path) {
-        return Err("has a NUL character in it");
+        return Err("must not contain a NUL character");
     }
-    if path.len() > PATH_BYTES { Err("is longer than the kernel takes") } else { Ok(()) }
+    if path.len() > PATH_BYTES { Err("exceeds the maximum path length") } else { Ok(()) }
 }
 
-/// The parts of a path that lead somewhere.
+/// Returns a path's components, without empty and `.` components.
 pub(super) fn components(path: &str) -> Vec<&str> {
     path.split('/').filter(|part| !part.is_empty() && *part != ".").collect()
 }

@@ -1,4 +1,4 @@
-//! Networks: their own specs, and how a service takes part in them.
+//! Validates network specs and a service's network attachments.
 
 use std::collections::BTreeSet;
 
@@ -6,39 +6,39 @@ use cluster_types::{EndpointMode, NetworkMode, NetworkSpec, ServiceSpec, TaskSpe
 
 use super::{Problems, labels, name, words};
 
-/// What a service can name in the place of a network.
+/// Network modes, which a service can specify instead of a network name.
 const MODES: [&str; 2] = ["host", "none"];
-/// Prefixes of subnets that users may ask for.
+/// The subnet prefix lengths that users may request.
 const PREFIXES: std::ops::RangeInclusive<u8> = 8..=29;
 
-/// The spec of a network.
+/// Validates a network spec.
 pub(super) fn check(problems: &mut Problems, spec: &NetworkSpec) {
     name(problems, "name", &spec.name);
     if MODES.contains(&spec.name.as_str()) {
-        problems.add("name", format!("{} means that a container has no network of its own: choose another name", spec.name));
+        problems.add("name", format!("{} is reserved for a network mode: choose another name", spec.name));
     }
     labels(problems, &spec.labels);
     let bytes: usize = spec.labels.iter().map(|(key, value)| key.len() + value.len()).sum();
     if bytes > limits::SPEC_BYTES {
-        problems.add("labels", format!("are {bytes} bytes together: at most {} are allowed", limits::SPEC_BYTES));
+        problems.add("labels", format!("the total size is {bytes} bytes: the limit is {} bytes", limits::SPEC_BYTES));
     }
     if let Some(subnet) = spec.subnet.filter(|subnet| !PREFIXES.contains(&subnet.prefix())) {
-        problems.add("subnet", format!("{subnet} is too large or too small: use a prefix from {} to {}", PREFIXES.start(), PREFIXES.end()));
+        problems.add("subnet", format!("{subnet} is too large or too small: use a prefix length from {} to {}", PREFIXES.start(), PREFIXES.end()));
     }
 }
 
-/// The networks of a task: each once, and none beside the host's network, another service's or none at all.
+/// Validates a task's networks. Each may appear once, and only with the default network mode.
 pub(super) fn attachments(problems: &mut Problems, task: &TaskSpec) {
     let other = match &task.network {
         NetworkMode::Default => None,
-        NetworkMode::Host => Some("the container has the host's network: leave `networks` out"),
-        NetworkMode::None => Some("the container has no network: leave `networks` out, or give it one"),
-        NetworkMode::Service(_) => Some("the container has the networks of another service: leave `networks` out, or name them there"),
+        NetworkMode::Host => Some("cannot be combined with host networking: remove `networks`"),
+        NetworkMode::None => Some("cannot be combined with the network mode none: remove `networks`, or change the mode"),
+        NetworkMode::Service(_) => Some("the container shares another service's network: remove `networks`, or set them on that service"),
     };
     if let NetworkMode::Service(other) = &task.network {
         name(problems, "network", other);
         if !task.container.dns.is_empty() {
-            problems.add("container.dns", "the container asks the name servers of the service whose network it shares: name them there");
+            problems.add("container.dns", "the container uses the DNS servers of the service whose network it shares: set them on that service");
         }
     }
     if let Some(reason) = other.filter(|_| !task.networks.is_empty()) {
@@ -48,7 +48,7 @@ pub(super) fn attachments(problems: &mut Problems, task: &TaskSpec) {
     for (place, attachment) in task.networks.iter().enumerate() {
         problems.within(&format!("networks[{place}]"), |problems| {
             if !networks.insert(attachment.network) {
-                problems.add("network", format!("{} is named twice", attachment.network));
+                problems.add("network", format!("{} is specified twice", attachment.network));
             }
             problems.each("aliases", &attachment.aliases, |problems, alias| {
                 if !words::is_host_name(alias) {
@@ -59,11 +59,11 @@ pub(super) fn attachments(problems: &mut Problems, task: &TaskSpec) {
     }
 }
 
-/// The address of a service stands for all of its tasks.
+/// Validates fixed addresses. A fixed address is the service's VIP, which covers all of its tasks.
 pub(super) fn addresses(problems: &mut Problems, spec: &ServiceSpec) {
     let asks = spec.task.networks.iter().position(|attachment| attachment.address.is_some());
     if let Some(place) = asks.filter(|_| spec.endpoint.mode == EndpointMode::Dnsrr) {
-        let reason = "with the endpoint mode dnsrr a service has no address of its own: leave it out, or use the mode vip";
+        let reason = "a service with the endpoint mode dnsrr has no virtual IP: remove the address, or use the mode vip";
         problems.add(&format!("task.networks[{place}].address"), reason);
     }
 }

@@ -1,4 +1,4 @@
-//! Where tasks may and would rather run, and the generic resources that they ask for.
+//! Validates placement constraints, preferences, affinities, platforms and generic resources.
 
 use cluster_types::constraint::ConstraintKey;
 use cluster_types::{Affinity, AffinityTarget, Constraint, GenericNeeds, Placement, Platform, limits};
@@ -11,7 +11,7 @@ pub(super) fn check(problems: &mut Problems, placement: &Placement) {
     few(problems, "preferences", placement.preferences.len());
     problems.each("preferences", &placement.preferences, |problems, key| preference(problems, key));
     if let Some(twice) = repeated(&placement.preferences) {
-        problems.add("preferences", format!("has {} twice: spread over each label once", Words(twice)));
+        problems.add("preferences", format!("{} is specified twice: spread over each label only once", Words(twice)));
     }
     few(problems, "affinities", placement.affinities.len());
     problems.each("affinities", &placement.affinities, affinity);
@@ -19,16 +19,16 @@ pub(super) fn check(problems: &mut Problems, placement: &Placement) {
     problems.each("platforms", &placement.platforms, platform);
 }
 
-/// What tasks are given of the kinds that nodes offer.
+/// Validates the generic resources that a task requests.
 pub(super) fn generic(problems: &mut Problems, needs: &GenericNeeds) {
     few(problems, "generic", needs.len());
     for (kind, count) in needs {
         let field = format!("generic[{}]", Words(kind));
         if !words::is_generic_kind(kind) {
-            problems.add(&field, "is no kind of resource: use 1 to 63 letters, digits and - _ . /");
+            problems.add(&field, "is not a valid resource kind: use 1 to 63 letters, digits and - _ . /");
         }
         if !(1..=limits::GENERIC_COUNT).contains(count) {
-            problems.add(&field, format!("{count} is out of range: from 1 to {}", limits::GENERIC_COUNT));
+            problems.add(&field, format!("{count} is out of range: must be from 1 to {}", limits::GENERIC_COUNT));
         }
     }
 }
@@ -51,12 +51,12 @@ fn repeated(keys: &[String]) -> Option<&String> {
 
 fn affinity(problems: &mut Problems, affinity: &Affinity) {
     if !(1..=100).contains(&affinity.weight) {
-        problems.add("weight", format!("{} is out of range: from 1 to 100", affinity.weight));
+        problems.add("weight", format!("{} is out of range: must be from 1 to 100", affinity.weight));
     }
     match &affinity.target {
-        // An id has the form of a name.
+        // An ID is also a valid name.
         AffinityTarget::With(service) | AffinityTarget::Without(service) if !words::is_name(service) => {
-            problems.add("", format!("{} is neither the name nor the id of a service", Words(service)));
+            problems.add("", format!("{} is not a valid service name or ID", Words(service)));
         }
         AffinityTarget::With(_) | AffinityTarget::Without(_) => {}
         AffinityTarget::Node(node) => constraint(problems, node),
@@ -66,11 +66,11 @@ fn affinity(problems: &mut Problems, affinity: &Affinity) {
 fn platform(problems: &mut Problems, platform: &Platform) {
     let Platform { os, arch } = platform;
     if os.is_empty() && arch.is_empty() {
-        problems.add("", "is empty: name an operating system or a processor, or leave it out");
+        problems.add("", "must not be empty: specify an operating system or an architecture, or remove it");
     }
     for (field, word) in [("os", os), ("arch", arch)] {
         if !word.is_empty() && !words::is_constraint_word(word) {
-            problems.add(field, format!("{} is not one: use letters, digits and - _ . : /", Words(word)));
+            problems.add(field, format!("{} is not valid: use letters, digits and - _ . : /", Words(word)));
         }
     }
 }
@@ -82,9 +82,9 @@ fn constraint(problems: &mut Problems, constraint: &Constraint) {
     };
     if !named || !words::is_constraint_word(&constraint.value) {
         let text = constraint.to_string();
-        problems.add("", format!("{} is no constraint: use letters, digits and - _ . : / on both sides", Words(&text)));
+        problems.add("", format!("{} is not a valid constraint: use letters, digits and - _ . : / on both sides", Words(&text)));
     }
     if constraint.key == ConstraintKey::Role && !["worker", "manager"].iter().any(|role| constraint.value.eq_ignore_ascii_case(role)) {
-        problems.add("", format!("{} is no role: use worker or manager", Words(&constraint.value)));
+        problems.add("", format!("{} is not a valid role: use worker or manager", Words(&constraint.value)));
     }
 }

@@ -1,4 +1,4 @@
-//! Published ports.
+//! Validates published ports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -10,9 +10,9 @@ use super::Problems;
 pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
     let network = match &spec.task.network {
         NetworkMode::Default => None,
-        NetworkMode::Host => Some("the container has the host's network and opens its ports there by itself: leave `ports` out"),
-        NetworkMode::None => Some("the container has no network: leave `ports` out, or give it one"),
-        NetworkMode::Service(_) => Some("the container has the network of another service: publish its ports there"),
+        NetworkMode::Host => Some("cannot be combined with host networking, where the container listens on the host directly: remove `ports`"),
+        NetworkMode::None => Some("cannot be combined with the network mode none: remove `ports`, or change the mode"),
+        NetworkMode::Service(_) => Some("the container shares another service's network: publish the ports on that service"),
     };
     if let Some(reason) = network.filter(|_| !spec.ports.is_empty()) {
         problems.add("ports", reason);
@@ -28,26 +28,26 @@ pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
                 problems.add("address", reason);
             }
             let others = published.entry((port.published, port.protocol)).or_default();
-            // One port may be open at several addresses, each in its way.
+            // The same port may be published separately on different addresses.
             if port.published != 0 && others.iter().any(|other| other.is_none() || port.address.is_none() || *other == port.address) {
                 problems.add("published", format!("{} is published twice", port.published));
             }
             others.push(port.address);
             if port.published == 0 && !chosen.insert((port.target, port.protocol, port.mode, port.address)) {
-                problems.add("target", format!("{} is published twice without a number", port.target));
+                problems.add("target", format!("{} is published twice on an automatically assigned port", port.target));
             }
         });
     }
 }
 
-/// Why a port cannot be open at an address.
+/// Returns why a port cannot be published on an address.
 fn no_place(address: Ipv4Addr, mode: PublishMode) -> Option<&'static str> {
     if mode == PublishMode::Ingress {
-        return Some("is of one host, and the port is to be open on all: use mode=host, or leave the address out");
+        return Some("cannot be set for an ingress port, which is open on every host: use mode=host, or remove the address");
     }
     if address.is_loopback() && address != Ipv4Addr::LOCALHOST {
-        return Some("must be 127.0.0.1, or one that others reach: at the rest of 127.0.0.0/8 no port is published");
+        return Some("must be 127.0.0.1 or a non-loopback address: ports cannot be published on the rest of 127.0.0.0/8");
     }
     let is_ones = !address.is_unspecified() && !address.is_multicast() && !address.is_broadcast();
-    (!is_ones).then_some("is no address of a host")
+    (!is_ones).then_some("must be a unicast address of a host")
 }

@@ -1,4 +1,5 @@
-//! Routes: whether every router can carry them out, and whether nobody else has their names and ports.
+//! Validates routes: every router must be able to serve them, and their names and ports must not
+//! conflict with other services.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,28 +12,29 @@ use super::words::{Words, is_dns_label};
 use super::{Problems, duration};
 use crate::routes::{self, takes_port};
 
-/// Characters of a host, as in DNS.
+/// The maximum length of a hostname, as in DNS.
 const HOST: usize = 253;
-/// Bytes of the texts of a service's routes, and of what holds for all: each is a part of one message to every node.
+/// The maximum size of a service's routes, and of the cluster-wide settings. Each is sent to every
+/// node within one message.
 const TEXTS: usize = 128 << 10;
-/// No router outlives its successor's start by more.
+/// The longest time that a router keeps running after its replacement starts.
 const LONGEST_DRAIN: Duration = Duration::from_secs(24 * 3_600);
-/// Each further step doubles what a wrong password costs a host.
+/// The allowed bcrypt costs. Each step doubles the CPU time that a wrong password costs a host.
 const BCRYPT_COSTS: std::ops::RangeInclusive<u32> = 4..=14;
-/// Headers that say where a message ends.
+/// Headers that determine where a message ends.
 const FRAMING: [&str; 2] = ["content-length", "transfer-encoding"];
 
-/// What is wrong with those of one spec.
+/// Validates the routes of one spec.
 pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
     if spec.task.network != NetworkMode::Default && !spec.routes.is_empty() {
-        problems.add("routes", "lead to containers in a network of the cluster: give it one, or leave `routes` out");
+        problems.add("routes", "the service must be attached to a cluster network: attach it to one, or remove `routes`");
     }
     if spec.routes.iter().map(|route| route.to_string().len()).sum::<usize>() > TEXTS {
-        return problems.add("routes", format!("are more than {TEXTS} bytes together: name what they share with `cluster route define`"));
+        return problems.add("routes", format!("the total size exceeds {TEXTS} bytes: move shared options to a named set with `cluster route define`"));
     }
     let mut taken = BTreeSet::new();
     for (place, route) in spec.routes.iter().enumerate() {
-        let twice = (!taken.insert(route.claim())).then(|| "is named twice".to_owned());
+        let twice = (!taken.insert(route.claim())).then(|| "is specified twice".to_owned());
         problems.within(&format!("routes[{place}]"), |problems| {
             duration(problems, "timeout", route.timeout.unwrap_or_default());
             sound(route).err().or(twice).into_iter().for_each(|why| problems.add("", format!("{}: {why}", Words(&route.url()))));
@@ -44,14 +46,14 @@ fn sound(route: &Route) -> Result<(), String> {
     [&route.host].into_iter().filter(|host| *host != ANY_HOST).chain(&route.certificates).try_for_each(|name| host(name))?;
     path(&route.path)?;
     let is_whole = route.path == "/" || route.path.split('/').skip(1).all(|part| !["", ".", ".."].contains(&part));
-    ensure(is_whole, || "its path has an empty part, or dots alone".to_owned())?;
-    ensure(route.port > 0, || "its port must be from 1 to 65535".to_owned())?;
-    ensure(route.drain <= Some(LONGEST_DRAIN), || "a drain takes a day at most".to_owned())?;
+    ensure(is_whole, || "the path must not have an empty, `.` or `..` segment".to_owned())?;
+    ensure(route.port > 0, || "the port must be from 1 to 65535".to_owned())?;
+    ensure(route.drain <= Some(LONGEST_DRAIN), || "the drain time must be at most 1 day".to_owned())?;
     route.sticky.iter().try_for_each(|cookie| token(cookie))?;
     route.rule.iter().try_for_each(|rule| rule.parse::<Rule>()?.compile(&pattern).map(drop))?;
     route.chain.0.iter().try_for_each(middleware)?;
-    // Nodes get its text.
-    ensure(route.to_string().parse().as_ref() == Ok(route), || "a value of it is empty, or has a sign that cannot stand there".to_owned())
+    // Nodes receive the route as text, so it must survive a round trip.
+    ensure(route.to_string().parse().as_ref() == Ok(route), || "an option value is empty or contains a character that is not allowed there".to_owned())
 }
 
 fn middleware(middleware: &Middleware) -> Result<(), String> {
@@ -71,34 +73,34 @@ fn middleware(middleware: &Middleware) -> Result<(), String> {
 
 pub(super) fn host(host: &str) -> Result<(), String> {
     let is_host = host.len() <= HOST && host.strip_prefix("*.").unwrap_or(host).split('.').all(is_dns_label);
-    ensure(is_host, || format!("{} is no name as in DNS: use a-z, 0-9 and -, and `*` only as its first part", Words(host)))
+    ensure(is_host, || format!("{} is not a valid DNS name: use a-z, 0-9 and -, with `*` only as the first label", Words(host)))
 }
 
 fn path(path: &str) -> Result<(), String> {
     ensure(path.starts_with('/') && !path.contains(['?', '#', '\\', '*']), || {
-        format!("{} must begin with / and have no ?, # or *", Words(path))
+        format!("{} must start with / and must not contain ?, #, * or a backslash", Words(path))
     })?;
     visible(path)
 }
 
 fn visible(text: &str) -> Result<(), String> {
-    ensure(text.bytes().all(|byte| byte.is_ascii_graphic()), || format!("{} has a sign that addresses write with %", Words(text)))
+    ensure(text.bytes().all(|byte| byte.is_ascii_graphic()), || format!("{} contains a character that must be percent-encoded", Words(text)))
 }
 
 fn token(name: &str) -> Result<(), String> {
     let is_token = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-    ensure(is_token, || format!("{} is no name: use letters, digits and - _ .", Words(name)))
+    ensure(is_token, || format!("{} is not a valid name: use letters, digits and - _ .", Words(name)))
 }
 
 fn header(name: &str, value: &str) -> Result<(), String> {
     token(name)?;
-    ensure(!FRAMING.contains(&name.to_lowercase().as_str()), || format!("{name} follows from the body, and cannot be set"))?;
-    ensure(!value.contains(char::is_control), || format!("the value of {name} must be one line"))
+    ensure(!FRAMING.contains(&name.to_lowercase().as_str()), || format!("{name} is derived from the body and cannot be set"))?;
+    ensure(!value.contains(char::is_control), || format!("the value of {name} must be a single line"))
 }
 
 fn pattern(text: &str) -> Result<(), String> {
     let built = regex::RegexBuilder::new(text).size_limit(PATTERN_BYTES).build();
-    built.map(drop).map_err(|error| format!("{} is no pattern: {}", Words(text), error.to_string().lines().last().unwrap_or_default()))
+    built.map(drop).map_err(|error| format!("{} is not a valid regular expression: {}", Words(text), error.to_string().lines().last().unwrap_or_default()))
 }
 
 fn user(line: &str) -> Result<(), String> {
@@ -109,7 +111,8 @@ fn user(line: &str) -> Result<(), String> {
         _ => hash.starts_with("{SHA}"),
     };
     ensure(is_hash, || {
-        format!("the password of {} is no hash: make its line with `htpasswd -nB NAME`, and in a compose file write $$ for $", Words(name))
+        format!("the password of {} is not a supported hash: generate the line with \
+         `htpasswd -nB NAME`, and write $ as $$ in a compose file", Words(name))
     })
 }
 
@@ -117,13 +120,13 @@ fn ensure(holds: bool, why_not: impl FnOnce() -> String) -> Result<(), String> {
     if holds { Ok(()) } else { Err(why_not()) }
 }
 
-/// What is wrong with what holds for all routes.
+/// Validates the cluster-wide routing settings.
 pub(super) fn routing(problems: &mut Problems, routing: &Routing) {
     if cluster_state::stored::size(routing) > TEXTS {
-        return problems.add("", format!("the settings of routes are more than {TEXTS} bytes together"));
+        return problems.add("", format!("the route settings exceed {TEXTS} bytes in total"));
     }
     let sound = |name: &str, chain: &Chain| {
-        ensure(chain.uses().next().is_none(), || "cannot use another name: write out what that stands for".to_owned())?;
+        ensure(chain.uses().next().is_none(), || "cannot refer to another named set: list its options instead".to_owned())?;
         token(name).and_then(|()| chain.0.iter().try_for_each(middleware))
     };
     routing
@@ -132,39 +135,40 @@ pub(super) fn routing(problems: &mut Problems, routing: &Routing) {
         .filter_map(|(name, chain)| Some((name, sound(name, chain).err()?)))
         .for_each(|(name, why)| problems.add(name, why));
     if routing.proxy_protocol && routing.trusted.is_empty() {
-        problems.add("proxy_protocol", "is spoken by trusted balancers alone: name them with --trust");
+        problems.add("proxy_protocol", "is accepted only from trusted load balancers: list them with --trust");
     }
 }
 
-/// What is wrong with an authority.
+/// Validates a certificate issuer.
 pub(super) fn issuer(problems: &mut Problems, issuer: &Issuer) {
     if !issuer.directory.starts_with("https://") {
-        problems.add("directory", "must begin with https://");
+        problems.add("directory", "must start with https://");
     }
     if issuer.dns_program.as_ref().map_or(issuer.proof == Some(Proof::Dns), |program| !program.starts_with('/')) {
-        problems.add("dns_program", "must be the whole path of a program that every manager's host has");
+        problems.add("dns_program", "must be the absolute path of an executable that exists on every manager's host");
     }
 }
 
-/// What is in the way of them in a cluster: other services' routes and ports, and names that stand for nothing.
+/// Checks a spec's routes against the cluster: other services' routes and ports, and undefined
+/// middleware names.
 pub(super) fn in_cluster(problems: &mut Problems, view: &View, spec: &ServiceSpec, own: Option<ServiceId>) {
     let others = || routes::all(view).filter(|(service, _)| Some(service.id) != own);
     for (place, route) in spec.routes.iter().enumerate() {
         let rival = others().find(|(_, other)| other.claim() == route.claim());
-        let rival = rival.map(|(other, _)| format!("{} leads to service {} already", route.name(), other.spec.name));
+        let rival = rival.map(|(other, _)| format!("{} is already routed to service {}", route.name(), other.spec.name));
         let unknown = route.chain.uses().filter(|name| !routes::routing(view).chains.contains_key(*name)).map(routes::undefined);
         unknown.chain(rival).for_each(|why| problems.add(&format!("routes[{place}]"), why));
     }
     if let Some(place) = takes_port(spec) {
         if let Some(name) = others().map(|(other, _)| &other.spec.name).chain(spec.routes.first().map(|_| &spec.name)).next() {
-            let reason = format!("every host answers there for routes, such as those of service {name}: use a route in its place");
+            let reason = format!("every host uses this port for routes, such as those of service {name}: use a route instead");
             problems.add(&format!("ports[{place}].published"), reason);
         }
     } else if !spec.routes.is_empty()
         && let Some(other) = view.services().find(|other| Some(other.id) != own && takes_port(&other.spec).is_some())
     {
         problems
-            .add("routes", format!("need ports 80 and 443, and service {} publishes one: give it a route in its place", other.spec.name));
+            .add("routes", format!("routes need ports 80 and 443, but service {} publishes one of them: give that service a route instead", other.spec.name));
     }
 }
 
@@ -184,15 +188,15 @@ mod tests {
     fn a_route_is_one_that_every_router_can_carry_out() {
         assert_eq!(service(&with(&["https://*.shop.example/a/b.c,strip", "http://10.0.0.1", "http://*", "https://*"])), []);
         for (wrong, why) in [
-            ("http://", "no name as in DNS"),
-            ("http://a.*.example", "no name as in DNS"),
-            ("http://a/b//c", "empty part"),
-            ("http://a/b/*", "no ?, # or *"),
-            ("http://a,rewrite=( /", "no pattern"),
+            ("http://", "not a valid DNS name"),
+            ("http://a.*.example", "not a valid DNS name"),
+            ("http://a/b//c", "must not have an empty"),
+            ("http://a/b/*", "must not contain ?, #, *"),
+            ("http://a,rewrite=( /", "not a valid regular expression"),
             ("http://a,rule=PathRegexp(`\\w{999}`)", "size limit"),
             ("http://a,basic-auth=ann:secret", "htpasswd"),
             ("http://a,request-header=Content-Length: 0", "cannot be set"),
-            ("http://a,response-header=a: b\r\nc: d", "one line"),
+            ("http://a,response-header=a: b\r\nc: d", "a single line"),
             ("http://b,port=81", "twice"),
         ] {
             let problems = service(&with(&["http://b", wrong]));

@@ -1,5 +1,5 @@
-//! What touches the kernel: capabilities, resource limits, kernel parameters and signals. Unknown names are refused here, so that a task
-//! does not fail on every node in turn.
+//! Validates kernel-related settings: capabilities, ulimits, sysctls and signals. Unknown names are
+//! rejected here, so that a task does not fail on every node in turn.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use cluster_types::{NetworkMode, Shared, TaskSpec};
 use super::Problems;
 use super::words::Words;
 
-/// Kernel parameters that belong to the IPC namespace; `fs.mqueue.*` and `net.*` are namespaced as a whole.
+/// The sysctls of the IPC namespace. All of `fs.mqueue.*` and `net.*` are namespaced too.
 const IPC_SYSCTLS: [&str; 8] = [
     "kernel.msgmax",
     "kernel.msgmnb",
@@ -21,7 +21,8 @@ const IPC_SYSCTLS: [&str; 8] = [
     "kernel.shm_rmid_forced",
 ];
 
-/// Signals by name (signal(7)), without `SIG` and without second names: the runtime knows each by one.
+/// The signal names from signal(7), without `SIG`. Synonyms are left out, because the runtime
+/// accepts one name per signal.
 const SIGNALS: [&str; 33] = [
     "ABRT", "ALRM", "BUS", "CHLD", "CONT", "FPE", "HUP", "ILL", "INT", "IO", "KILL", "PIPE", "PROF", "PWR", "QUIT", "RTMAX", "RTMIN",
     "SEGV", "STKFLT", "STOP", "SYS", "TERM", "TRAP", "TSTP", "TTIN", "TTOU", "URG", "USR1", "USR2", "VTALRM", "WINCH", "XCPU", "XFSZ",
@@ -38,7 +39,7 @@ pub(super) fn check(problems: &mut Problems, task: &TaskSpec) {
         }
     }
     if let Some(signal) = container.stop_signal.as_ref().filter(|signal| !is_signal(signal)) {
-        problems.add("stop_signal", format!("{} is no signal: write a name such as SIGTERM, or a number from 1 to 64", Words(signal)));
+        problems.add("stop_signal", format!("{} is not a valid signal: use a name such as SIGTERM, or a number from 1 to 64", Words(signal)));
     }
 }
 
@@ -46,7 +47,7 @@ fn capability(problems: &mut Problems, name: &str) {
     let upper = name.to_ascii_uppercase();
     let bare = upper.strip_prefix("CAP_").unwrap_or(&upper);
     if bare != "ALL" && !CAPABILITIES.contains(&bare) {
-        problems.add("", format!("{} is no capability: write one such as NET_ADMIN, or ALL", Words(name)));
+        problems.add("", format!("{} is not a known capability: use a name such as NET_ADMIN, or ALL", Words(name)));
     }
 }
 
@@ -54,10 +55,10 @@ fn ulimits(problems: &mut Problems, task: &TaskSpec) {
     let mut names = BTreeSet::new();
     problems.each("ulimits", &task.container.ulimits, |problems, ulimit| {
         if !ULIMITS.contains(&ulimit.name.as_str()) {
-            problems.add("name", format!("{} is no resource limit: use one of {}", Words(&ulimit.name), ULIMITS.join(", ")));
+            problems.add("name", format!("{} is not a known ulimit: use one of {}", Words(&ulimit.name), ULIMITS.join(", ")));
         }
         if ulimit.soft > ulimit.hard {
-            problems.add("soft", format!("{} is more than the hard limit {}", ulimit.soft, ulimit.hard));
+            problems.add("soft", format!("{} exceeds the hard limit of {}", ulimit.soft, ulimit.hard));
         }
     });
     for (place, ulimit) in task.container.ulimits.iter().enumerate() {
@@ -67,30 +68,31 @@ fn ulimits(problems: &mut Problems, task: &TaskSpec) {
     }
 }
 
-/// Why a kernel parameter cannot be set for a container alone.
+/// Returns why a sysctl cannot be set for a single container.
 fn sysctl(name: &str, value: &str, task: &TaskSpec) -> Option<&'static str> {
     let plain = name.split('.').all(|part| !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c)));
     let of_network = name.starts_with("net.");
     if !plain {
-        return Some("is no kernel parameter: write it like net.core.somaxconn");
+        return Some("is not a valid sysctl: use a name such as net.core.somaxconn");
     }
     if !of_network && !name.starts_with("fs.mqueue.") && !IPC_SYSCTLS.contains(&name) {
-        return Some("would change the whole host: only net.*, fs.mqueue.* and the IPC ones of kernel.* belong to a container");
+        return Some("would affect the whole host: only net.*, fs.mqueue.* and the IPC parameters in kernel.* can be set per container");
     }
     if of_network && task.network == NetworkMode::Host {
-        return Some("would change the whole host, whose network the container has");
+        return Some("would affect the whole host, because the container uses host networking");
     }
     if of_network && task.sidecar_of().is_some() {
-        return Some("belongs to the service whose network the container has: set it there");
+        return Some("belongs to the service whose network the container shares: set it on that service");
     }
     if !of_network && task.container.isolation.has(Shared::Ipc) {
-        return Some("would change the whole host, whose shared memory the container has");
+        return Some("would affect the whole host, because the container shares the host's IPC namespace");
     }
     (value.trim().is_empty() || value.contains(|c: char| c.is_control() && c != '\t'))
-        .then_some("has no value, or one with a line break in it")
+        .then_some("must have a non-empty value without line breaks")
 }
 
-/// `SIGTERM`, `TERM`, `15`, `SIGRTMIN+3`, `SIGRTMAX-1`; as docker, at most 15 away from either end.
+/// Accepts forms such as `SIGTERM`, `TERM`, `15`, `SIGRTMIN+3` and `SIGRTMAX-1`. As in Docker,
+/// real-time offsets are at most 15.
 fn is_signal(text: &str) -> bool {
     if let Ok(number) = text.parse::<u8>() {
         return (1..=64).contains(&number);

@@ -1,6 +1,8 @@
-//! Whether a spec can be had where it is to be: its networks exist, and its ports are nobody else's, nor the cluster's own.
+//! Validates a spec against the current cluster: its networks must exist, and its ports must not be
+//! used by another service or by the cluster itself.
 //!
-//! What is judged here can change before the spec is applied; then apply refuses it, or the service's endpoint says what is missing.
+//! The cluster can change before the spec is applied. The change is then rejected, or the service's
+//! endpoint reports the error.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -11,7 +13,8 @@ use cluster_types::{BlockOwner, Network, Protocol, PublishMode, PublishedPort, R
 use super::{Problem, Problems, routes};
 use crate::sidecar;
 
-/// What is in the way of a service spec in a cluster; `own` is the service that it is to be a new spec of. Empty is fine.
+/// Validates a service spec against the cluster. `own` is the service being updated, if any.
+/// Returns an empty list if the spec is valid.
 #[must_use]
 pub fn service_in(view: &View, spec: &ServiceSpec, own: Option<ServiceId>) -> Vec<Problem> {
     let mut problems = Problems::default();
@@ -35,8 +38,8 @@ pub fn service_in(view: &View, spec: &ServiceSpec, own: Option<ServiceId>) -> Ve
         } else if let Some((holder, mode)) = holder(view, port, own) {
             let name = &holder.spec.name;
             let reason = match mode {
-                PublishMode::Ingress => format!("{number} is published by service {name} on every host"),
-                PublishMode::Host => format!("{number} is published by service {name} on the hosts of its tasks"),
+                PublishMode::Ingress => format!("{number} is already published by service {name} on every host"),
+                PublishMode::Host => format!("{number} is already published by service {name} on the hosts of its tasks"),
             };
             problems.add(&format!("ports[{place}].published"), reason);
         }
@@ -45,7 +48,7 @@ pub fn service_in(view: &View, spec: &ServiceSpec, own: Option<ServiceId>) -> Ve
     problems.list
 }
 
-/// Why a service cannot have an address of a network.
+/// Returns why a service cannot have a specific address in a network.
 fn in_the_way(view: &View, network: &Network, address: Ipv4Addr, own: Option<ServiceId>) -> Option<String> {
     let (name, subnet) = (&network.spec.name, network.subnet);
     let Some(number) = network.block_of(address) else {
@@ -55,65 +58,66 @@ fn in_the_way(view: &View, network: &Network, address: Ipv4Addr, own: Option<Ser
         service.spec.task.networks.iter().any(|other| (other.network, other.address) == (network.id, Some(address)))
     };
     if let Some(other) = view.services().filter(|service| Some(service.id) != own).find(asks) {
-        return Some(format!("{address} is asked for by service {} already", other.spec.name));
+        return Some(format!("{address} is already requested by service {}", other.spec.name));
     }
     let block = network.block(number)?;
     if network.blocks.get(&number).is_some_and(|owner| owner.is_lent()) {
-        return Some(format!("{address} is among the addresses of a host's plain containers, {block}: choose one outside"));
+        return Some(format!("{address} is in {block}, which a host uses for standalone containers: choose an address outside that block"));
     }
     let mut holders = view.addresses_within(block);
     if let Some(BlockOwner::Node(_)) = network.blocks.get(&number) {
         return holders.next().map(|_| {
-            format!("{address} is among the addresses of tasks, {} to {}: choose one outside", block.base(), block.range().end())
+            format!("{address} is in a range used for tasks, {} to {}: choose an address outside that range", block.base(), block.range().end())
         });
     }
     match holders.find(|(has, _)| *has == address)?.1 {
         Holder::Service(id) if Some(id) == own => None,
         Holder::Service(id) => {
             let other = view.service(id).map(|service| service.spec.name.clone()).unwrap_or_default();
-            Some(format!("{address} was given to service {other}: choose another one"))
+            Some(format!("{address} is already assigned to service {other}: choose another address"))
         }
-        Holder::Task(_) => Some(format!("{address} is a task's: choose another one")),
+        Holder::Task(_) => Some(format!("{address} is already assigned to a task: choose another address")),
     }
 }
 
-/// Why no container can share the network of a service.
+/// Returns why a container cannot share a service's network.
 fn unshared(view: &View, name: &str) -> Option<String> {
     match view.service_by_name(name) {
-        None => Some(format!("there is no service {name}, whose network is to be shared")),
+        None => Some(format!("cannot share the network of service {name}, which does not exist")),
         Some(service) => sidecar::refusal(service),
     }
 }
 
-/// A port on every host leads to the first network of a service.
+/// Ingress traffic goes to a service's first network, so that network must not be internal.
 fn way_out(problems: &mut Problems, view: &View, spec: &ServiceSpec) {
     let first = spec.task.network_ids().next().and_then(|network| view.network(network));
     let Some(network) = first.filter(|network| network.spec.internal) else { return };
     if let Some(place) = spec.ports.iter().position(|port| port.mode == PublishMode::Ingress) {
         let name = &network.spec.name;
-        let reason = format!("network {name} is internal: name another network first, or use mode=host");
+        let reason = format!("network {name} is internal: list another network first, or use mode=host");
         problems.add(&format!("ports[{place}].mode"), reason);
     }
 }
 
-/// What the cluster itself has a port for. A worker may become a manager: then it needs the managers' port too.
+/// Returns why the cluster itself needs a port. The managers' port is reserved on workers too,
+/// because they may be promoted.
 fn clusters_own(view: &View, port: &PublishedPort) -> Option<&'static str> {
     let is_managers = || view.nodes().filter_map(|node| node.manager.as_ref()).any(|seat| seat.address.port() == port.published);
     match port.protocol {
-        Protocol::Tcp if port.published == REGISTRY_PORT => Some("is where each host answers as the cluster's registry"),
-        Protocol::Tcp => is_managers().then_some("is where the cluster's managers answer"),
+        Protocol::Tcp if port.published == REGISTRY_PORT => Some("is reserved for the cluster registry"),
+        Protocol::Tcp => is_managers().then_some("is reserved for the cluster's managers"),
         Protocol::Udp => {
             let is_data = view.cluster().is_some_and(|cluster| cluster.network.data_port == port.published);
-            is_data.then_some("carries the containers' traffic between hosts")
+            is_data.then_some("is reserved for overlay traffic between hosts")
         }
     }
 }
 
-/// Another service that has the port in a way that leaves no room for this one. Two may open one port on single hosts: the scheduler keeps
-/// their tasks apart.
+/// Returns another service whose use of the port conflicts with this one. Two services may publish
+/// the same port in host mode, because the scheduler keeps their tasks apart.
 fn holder<'a>(view: &'a View, port: &PublishedPort, own: Option<ServiceId>) -> Option<(&'a Service, PublishMode)> {
     let is_other = |service: &&Service| Some(service.id) != own;
-    // One that asks for it no more is about to give it back.
+    // A service that no longer requests the port is about to release it.
     let asks = |service: &&Service| {
         service.spec.ports.iter().any(|asked| asked.protocol == port.protocol && [0, port.published].contains(&asked.published))
     };
@@ -121,7 +125,7 @@ fn holder<'a>(view: &'a View, port: &PublishedPort, own: Option<ServiceId>) -> O
     if let Some(other) = given.filter(is_other) {
         return Some((other, PublishMode::Ingress));
     }
-    // What was asked for is not always given yet.
+    // A requested port may not have been allocated yet.
     let has_it = given.is_some();
     let clashes = |asked: &&PublishedPort| {
         let same = (asked.published, asked.protocol) == (port.published, port.protocol);

@@ -1,4 +1,5 @@
-//! The task template: its sizes and restart policy. The container and the placement have modules of their own.
+//! Validates a task spec's resources and restart policy. The container and the placement have their
+//! own modules.
 
 use cluster_types::{Limits, NodeLoss, Reservation, RestartPolicy, TaskSpec, bytes, limits};
 
@@ -26,13 +27,13 @@ fn limit(problems: &mut Problems, limit: Limits, reserved: Reservation) {
     cpus(problems, limit.nano_cpus);
     memory(problems, limit.memory);
     if limit.nano_cpus > 0 && limit.nano_cpus < reserved.nano_cpus {
-        problems.add("nano_cpus", "is less than what is reserved");
+        problems.add("nano_cpus", "must not be less than the CPU reservation");
     }
     if limit.memory > 0 && limit.memory < reserved.memory {
-        problems.add("memory", format!("is less than the {} that are reserved", bytes::print_bytes(reserved.memory)));
+        problems.add("memory", format!("must not be less than the memory reservation of {}", bytes::print_bytes(reserved.memory)));
     }
     if limit.pids > limits::PIDS_MAX {
-        problems.add("pids", format!("{} are more than a kernel can have: at most {}", limit.pids, limits::PIDS_MAX));
+        problems.add("pids", format!("{} exceeds the kernel's maximum of {}", limit.pids, limits::PIDS_MAX));
     }
 }
 
@@ -44,7 +45,7 @@ fn cpus(problems: &mut Problems, nano_cpus: u64) {
 
 fn memory(problems: &mut Problems, memory: u64) {
     if memory != 0 && !(limits::MEMORY_BYTES_MIN..=limits::MEMORY_BYTES_MAX).contains(&memory) {
-        problems.add("memory", format!("{} is out of range: from 4 MiB to 64 TiB, or 0 for none", bytes::print_bytes(memory)));
+        problems.add("memory", format!("{} is out of range: must be from 4 MiB to 64 TiB, or 0 for none", bytes::print_bytes(memory)));
     }
 }
 
@@ -54,6 +55,6 @@ fn restart(problems: &mut Problems, restart: RestartPolicy) {
     duration(problems, "window", restart.window);
     if restart.max_attempts > limits::RESTART_ATTEMPTS {
         let most = limits::RESTART_ATTEMPTS;
-        problems.add("max_attempts", format!("{} are too many to count: at most {most}, or 0 for no limit", restart.max_attempts));
+        problems.add("max_attempts", format!("{} is too many: must be at most {most}, or 0 for no limit", restart.max_attempts));
     }
 }

@@ -1,4 +1,5 @@
-//! Tests of validation: what is accepted, each refusal with its field, the limits at their edge, and that nothing makes it panic.
+//! Tests of validation: accepted specs, the field of each error, boundary values, and the absence
+//! of panics.
 
 mod accepted;
 mod jobs;
@@ -13,7 +14,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::samples::spec;
 
-/// The fields that are refused once `edit` has changed a good spec.
+/// Applies `edit` to a valid spec and returns the fields that fail validation.
 fn refused(edit: impl FnOnce(&mut ServiceSpec)) -> Vec<String> {
     let mut spec = spec();
     edit(&mut spec);
@@ -90,7 +91,7 @@ fn updates_and_rollbacks_go_by_times_and_shares_that_make_sense() {
         good(&mut spec.rollback);
         (spec.update.canary, spec.update.failure_action) = (limits::REPLICAS, FailureAction::Rollback);
     });
-    assert_eq!(all_good, [] as [&str; 0], "more canaries than replicas are merely all of them");
+    assert_eq!(all_good, [] as [&str; 0], "with more canaries than replicas, all replicas are canaries");
     let bad = |config: &mut UpdateConfig| {
         (config.monitor, config.delay) = (year * 2, year * 2);
         (config.progress_deadline, config.max_failure_ratio) = (Duration::from_millis(999), Ratio(1001));
@@ -345,7 +346,7 @@ fn any_container() -> impl Strategy<Value = ContainerSpec> {
 }
 
 proptest! {
-    /// Every reason fits one line and names a field; nothing panics.
+    /// For any spec, validation does not panic and every message is a non-empty single line.
     #[test]
     fn any_spec_is_judged(name: String, container in any_container(), numbers: [u64; 6], ports: Vec<(u16, u16)>) {
         let mut spec = ServiceSpec { name, mode: ServiceMode::Replicated { replicas: numbers[0] }, ..spec() };
@@ -358,7 +359,7 @@ proptest! {
         }
     }
 
-    /// What is accepted reaches a node as it was given, and its numbers never overflow when they are added up.
+    /// The totals of an accepted spec never overflow.
     #[test]
     fn sums_over_an_accepted_service_fit(
         replicas in 0..limits::REPLICAS * 2,

@@ -1,4 +1,5 @@
-//! Volumes: their names, which are folders on nodes, and docker's options of the driver `local`.
+//! Validates volumes: their names, which become directory names on nodes, and the options of
+//! Docker's `local` driver.
 
 use cluster_types::{MountKind, ServiceSpec, VolumeMount, VolumeOptions};
 
@@ -6,13 +7,14 @@ use super::words::{self, Words};
 use super::{Problems, labels, mounts};
 use crate::template;
 
-/// What can be mounted. `none` is a folder of the host.
+/// The supported mount types. `none` binds a directory of the host.
 const KINDS: [&str; 6] = ["none", "tmpfs", "nfs", "nfs4", "cifs", "smb3"];
 
 pub(super) fn name(problems: &mut Problems, name: &str) {
     if !words::is_file_name(&template::sample(name)) {
-        let rule = "use letters, digits and - _ . , with a letter or digit at either end; for a folder of the host write type=bind";
-        problems.add("name", format!("{} is not the name of a volume: {rule}", Words(name)));
+        let rule = "use letters, digits, `-`, `_` and `.`, starting and ending with a \
+         letter or digit; to mount a host directory, use type=bind";
+        problems.add("name", format!("{} is not a valid volume name: {rule}", Words(name)));
     }
 }
 
@@ -29,19 +31,19 @@ pub(super) fn mount(problems: &mut Problems, volume: &VolumeMount) {
 pub(super) fn options(problems: &mut Problems, options: &VolumeOptions) {
     let option = |key: &str| options.get(key).map(String::as_str);
     if let Some(other) = options.keys().find(|key| !["type", "device", "o"].contains(&key.as_str())) {
-        problems.add("options", format!("{} is no option of the driver local: use type, device and o", Words(other)));
+        problems.add("options", format!("{} is not an option of the local driver: use type, device and o", Words(other)));
     }
     if options.values().any(|value| words::has_nul(value)) {
-        problems.add("options", "has a NUL character in it");
+        problems.add("options", "must not contain a NUL character");
     }
     match (option("type"), option("device")) {
         (None, None) if option("o").is_none() => {}
-        (None, _) => problems.add("options", format!("has no type: one of {}", KINDS.join(", "))),
+        (None, _) => problems.add("options", format!("a type is required: use one of {}", KINDS.join(", "))),
         (Some(kind), _) if !KINDS.contains(&kind) => {
-            problems.add("options", format!("type {} cannot be mounted: use one of {}", Words(kind), KINDS.join(", ")));
+            problems.add("options", format!("type {} is not supported: use one of {}", Words(kind), KINDS.join(", ")));
         }
         (Some("tmpfs"), _) => {}
-        (Some(kind), None) => problems.add("options", format!("type {kind} needs a device")),
+        (Some(kind), None) => problems.add("options", format!("type {kind} requires a device")),
         (Some("none"), Some(device)) => {
             if let Err(reason) = mounts::is_plain(device) {
                 problems.add("options", format!("device {} {reason}", Words(device)));
@@ -51,18 +53,18 @@ pub(super) fn options(problems: &mut Problems, options: &VolumeOptions) {
     }
 }
 
-/// The data of a replica decides on which node it is, not the other way round.
+/// A replica's volume determines its node, so the volume name must not depend on the node.
 pub(super) fn names(problems: &mut Problems, spec: &ServiceSpec) {
     for (place, mount) in spec.task.container.mounts.iter().enumerate().filter(|_| !spec.mode.is_global()) {
         let MountKind::Volume(volume) = &mount.kind else { continue };
         if template::names_node(&volume.name) {
-            let reason = format!("{} names the node, which a replica gets by its volume: use {{{{.Task.Slot}}}}", Words(&volume.name));
+            let reason = format!("{} must not depend on the node, because the volume determines the replica's node: use {{{{.Task.Slot}}}}", Words(&volume.name));
             problems.add(&format!("task.container.mounts[{place}].name"), reason);
         }
     }
 }
 
-/// Whether a task of a service may want the volume with a name: one of its slots may have had it.
+/// Returns whether any slot of a service could use the volume named `known`.
 #[must_use]
 pub fn names_volume(spec: &ServiceSpec, known: &str) -> bool {
     spec.task.container.volumes().any(|volume| template::may_be(&volume.name, known))
@@ -91,14 +93,14 @@ mod tests {
             assert_eq!(why(name, &[]), "", "{name}");
         }
         for name in ["../etc", "/data", "a b", "a@b", ".x"] {
-            assert!(why(name, &[]).contains("is not the name of a volume"), "{name}");
+            assert!(why(name, &[]).contains("is not a valid volume name"), "{name}");
         }
-        assert!(why("data-{{.Node.Hostname}}", &[]).contains("names the node"));
+        assert!(why("data-{{.Node.Hostname}}", &[]).contains("must not depend on the node"));
         assert_eq!(why("a", &[("type", "nfs"), ("device", ":/a"), ("o", "addr=10.0.0.1")]), "");
-        assert!(why("a", &[("device", "/a")]).contains("has no type"));
+        assert!(why("a", &[("device", "/a")]).contains("a type is required"));
         assert!(why("a", &[("type", "none"), ("device", "a")]).contains("is not an absolute path"));
-        assert!(why("a", &[("type", "proc"), ("device", "a")]).contains("cannot be mounted"));
-        assert!(why("a", &[("size", "1")]).contains("is no option"));
+        assert!(why("a", &[("type", "proc"), ("device", "a")]).contains("is not supported"));
+        assert!(why("a", &[("size", "1")]).contains("is not an option"));
     }
 
     #[test]

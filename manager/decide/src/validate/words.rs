@@ -1,13 +1,13 @@
-//! The forms of words in specs, and how they are quoted in a reason.
+//! Syntax checks for names in specs, and quoting of user input in error messages.
 
 use std::fmt;
 
 use cluster_types::limits;
 
-/// Longest part of a user's text that a reason repeats, in characters.
+/// The maximum number of characters of user input that a message quotes.
 const QUOTED: usize = 80;
 
-/// Quotes a user's text: cut when long, control characters escaped.
+/// Displays user input in backticks, truncated if long and with control characters escaped.
 pub(super) struct Words<'a>(pub(super) &'a str);
 
 impl fmt::Display for Words<'_> {
@@ -20,25 +20,27 @@ impl fmt::Display for Words<'_> {
     }
 }
 
-/// Whether a text is one label of a DNS name, in lower case.
+/// Returns whether the text is a lower-case DNS label.
 pub(super) fn is_dns_label(text: &str) -> bool {
     let edge = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     text.len() <= limits::NAME_CHARACTERS && text.starts_with(edge) && text.ends_with(edge) && text.chars().all(|c| edge(c) || c == '-')
 }
 
-/// The same, and `_` too: docker's stacks have it in every name, and resolvers take it.
+/// Like [`is_dns_label`], but also allows `_`, which Docker stacks use in every name and resolvers
+/// accept.
 pub(super) fn is_name(text: &str) -> bool {
     is_dns_label(&text.replace('_', "-"))
 }
 
-/// The label that is likest to a text that is none; none of what has nothing of one.
+/// Returns the valid DNS label closest to the text, or `None` if nothing usable remains.
 pub(super) fn dns_label_like(text: &str) -> Option<String> {
     let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' };
     let like: String = text.chars().take(limits::NAME_CHARACTERS).map(plain).collect();
     Some(like.trim_matches('-').to_owned()).filter(|like| is_dns_label(like))
 }
 
-/// Whether a secret or config can be called so. Docker's rule: services have names of DNS, these are files.
+/// Returns whether the text is a valid secret or config name. As in Docker, these follow file name
+/// rules, while service names follow DNS rules.
 pub(super) fn is_file_name(text: &str) -> bool {
     let edge = |c: char| c.is_ascii_alphanumeric();
     text.len() <= limits::NAME_CHARACTERS
@@ -47,22 +49,25 @@ pub(super) fn is_file_name(text: &str) -> bool {
         && text.chars().all(|c| edge(c) || "-_.".contains(c))
 }
 
-/// Whether a text is a host name: DNS labels of either case with dots between them, as long as the kernel takes.
+/// Returns whether the text is a hostname: DNS labels in either case, separated by dots, within the
+/// kernel's length limit.
 pub(super) fn is_host_name(text: &str) -> bool {
     text.len() <= limits::NAME_CHARACTERS && text.split('.').all(|label| is_name(&label.to_ascii_lowercase()))
 }
 
-/// Whether a constraint can name or compare with it.
+/// Returns whether the text can be a key or a value in a constraint.
 pub(super) fn is_constraint_word(text: &str) -> bool {
     !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/".contains(c))
 }
 
-/// Whether a node can offer such a kind of generic resource: a CDI kind such as `vendor.com/gpu` is one.
+/// Returns whether the text is a valid generic resource kind. CDI kinds such as `vendor.com/gpu`
+/// are valid.
 pub(super) fn is_generic_kind(text: &str) -> bool {
     text.len() <= limits::NAME_CHARACTERS && is_constraint_word(text) && !text.contains(':')
 }
 
-/// Whether the kernel can take it as an argument, a path or a variable.
+/// Returns whether the text contains NUL, which cannot appear in an argument, a path or an
+/// environment variable.
 pub(super) fn has_nul(text: &str) -> bool {
     text.contains('\0')
 }

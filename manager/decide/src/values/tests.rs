@@ -1,4 +1,4 @@
-//! Who holds what when, and what templates say.
+//! Tests of which node holds which secrets and configs, and of template expansion.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,7 +28,8 @@ fn mount(object: NamedId, name: &str, kind: ValueKind) -> ValueMount {
     ValueMount { kind, object, name: name.to_owned(), number: 1, target: format!("/run/{name}"), uid: 0, gid: 0, mode: 0o400, fills: false }
 }
 
-/// What a node is told, as text: the version, whose it is alone, and what is in it.
+/// Returns the files sent to a node: the version, the task if the file is specific to one, and the
+/// content.
 fn told(state: &State, node: u64) -> Vec<(u64, Option<TaskId>, String)> {
     let view = state.view();
     let assignments = assignment::wanted(&view, node_id(node), &BTreeSet::new());
@@ -36,7 +37,8 @@ fn told(state: &State, node: u64) -> Vec<(u64, Option<TaskId>, String)> {
     wanted(&view, node_id(node), &assignments).values().map(|value| (value.key.number, value.key.task, text(value))).collect()
 }
 
-/// A service with a secret and a template that shows it, a task on node 1 in a state, and node 2 without any.
+/// Creates a service with a secret and a template that includes it. Node 1 has a task in the given
+/// state, and node 2 has none.
 fn cluster(reached: TaskState, desired: DesiredState) -> State {
     let mut state = State::default();
     add_node(&mut state, 1, NodeState::Ready, 0);
@@ -56,7 +58,7 @@ fn a_node_holds_what_its_tasks_need_until_they_run() {
     let templated = (1, Some(task_id(1)), "3 {{.Task.Slot}} on web {{range}}".to_owned());
     let both = vec![(1, None, "{{.Task.Slot}}".to_owned()), templated];
     let state = cluster(TaskState::Assigned, DesiredState::Running);
-    assert_eq!(told(&state, 1), both, "what a secret says is never filled in");
+    assert_eq!(told(&state, 1), both, "a secret's content is never expanded");
     assert_eq!(told(&state, 2), []);
     for (reached, desired) in [
         (TaskState::Running, DesiredState::Running),

@@ -1,4 +1,4 @@
-//! Jobs that run by the clock.
+//! Tests of scheduled jobs.
 
 use cluster_types::*;
 
@@ -79,7 +79,7 @@ fn another_schedule_moves_the_next_run_and_force_runs_at_once() {
     run_for(&mut bed, SECOND);
     bed.update(id, |spec| spec.task.container.image = "web:2".to_owned());
     run_for(&mut bed, SECOND);
-    assert_eq!(status(&bed).iteration, 0, "a new image counts from the next run on");
+    assert_eq!(status(&bed).iteration, 0, "a new image takes effect at the next run");
     bed.update(id, |spec| spec.schedule.as_mut().unwrap().cron = "* * * * *".to_owned());
     run_for(&mut bed, SECOND);
     assert!(status(&bed).next.unwrap().since(bed.now) <= 60 * SECOND);

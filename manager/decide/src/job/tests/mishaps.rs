@@ -1,4 +1,4 @@
-//! Any mishap ends in exactly what was asked for.
+//! Property test: after any sequence of faults, a job completes exactly the requested tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use super::{end_all, job, live, on_all_nodes, status, status_of};
 use crate::Dirty;
 use crate::testbed::{Testbed, node, node_id, service_id};
 
-/// What may happen to a job.
+/// An action or fault that affects a job.
 #[derive(Debug, Clone)]
 enum Act {
     End(usize, bool),
@@ -55,15 +55,15 @@ fn labels(zone: bool) -> BTreeMap<String, String> {
     if zone { BTreeMap::from([("zone".to_owned(), "a".to_owned())]) } else { BTreeMap::new() }
 }
 
-/// A cluster with one job, and what an observer saw.
+/// A cluster with one job, and the observations made so far.
 struct Story {
     bed: Testbed,
-    /// Slots or nodes that completed in each run by a task that was wanted.
+    /// The slots or nodes whose wanted task completed, by run.
     completed: BTreeSet<(u64, u64, Option<NodeId>)>,
     iteration: u64,
-    /// The last run whose end was seen.
+    /// The last run that was observed to end.
     ended: u64,
-    /// How many nodes there ever were.
+    /// The number of nodes created so far.
     nodes: u128,
 }
 
@@ -92,7 +92,7 @@ impl Story {
                 self.completed.retain(|(.., node)| *node != Some(node_id(*number)));
             }
             Act::NodeAdd if self.nodes < 6 => {
-                // Ids of nodes are not used again.
+                // Node IDs are never reused.
                 self.nodes += 1;
                 bed.apply(vec![Change::Create(Object::Node(Arc::new(node(self.nodes))))]);
             }
@@ -107,11 +107,11 @@ impl Story {
         self.look();
     }
 
-    /// What always holds.
+    /// Checks the invariants.
     fn look(&mut self) {
         let view = self.bed.view();
         let Some(status) = status_of(&self.bed) else { return };
-        assert!(status.iteration >= self.iteration, "the run went back");
+        assert!(status.iteration >= self.iteration, "the run number decreased");
         self.iteration = status.iteration;
         let stays = |task: &Task| task.slot > 0 || task.node.is_some_and(|node| view.node(node).is_some());
         for task in self.bed.wanted(service_id(1)).iter().filter(|task| task.status.state == TaskState::Complete && stays(task)) {
@@ -120,8 +120,8 @@ impl Story {
         let mut places = BTreeSet::new();
         for task in view.tasks().filter(|task| task.is_wanted() && !task.status.state.is_terminal()) {
             let place = (task.iteration, task.slot, task.node.filter(|_| task.slot == 0));
-            assert!(places.insert(place), "two tasks in a place");
-            assert!(!self.completed.contains(&place), "a place that completed has another task");
+            assert!(places.insert(place), "two tasks in one slot");
+            assert!(!self.completed.contains(&place), "a completed slot has another task");
         }
         if let Some(ended) = status.ended.filter(|_| self.ended < status.iteration) {
             self.ended = status.iteration;
@@ -131,7 +131,7 @@ impl Story {
         }
     }
 
-    /// The trouble ends: every task that runs completes.
+    /// Clears all faults and completes every running task.
     fn end(&mut self) {
         let nodes: Vec<u128> = self.bed.view().nodes().map(|node| node.id.bits()).collect();
         for number in nodes {

@@ -1,4 +1,4 @@
-//! What no drain may break, whatever the service, the limits and the leaders.
+//! Property tests of the drain invariants, for any service, limits and leader changes.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +41,7 @@ fn case() -> impl Strategy<Value = Case> {
     )
 }
 
-/// A cluster on which all tasks run that find room.
+/// Creates a cluster in which every schedulable task is running.
 fn settled(case: &Case) -> (Testbed, ServiceId) {
     let mut bed = Testbed::new(case.nodes);
     let mut web = spec("web", case.replicas);
@@ -60,7 +60,8 @@ fn drain_all(bed: &mut Testbed, case: &Case) {
     (1..=case.drained).for_each(|number| drain_until(bed, number, case.most, deadline));
 }
 
-/// Lets passes and agents take turns until nothing moves, checks after each, and lets some passes be cut short by a change of leader.
+/// Alternates passes and agents until the cluster converges, calling `check` after each. Some
+/// passes are cut short by a leader change.
 fn run(bed: &mut Testbed, cuts: u64, mut check: impl FnMut(&Testbed)) {
     for round in 0..10_000_u32 {
         if cuts >> (round % 64) & 1 == 1 && round < 64 {
@@ -79,10 +80,10 @@ fn run(bed: &mut Testbed, cuts: u64, mut check: impl FnMut(&Testbed)) {
             return;
         }
     }
-    panic!("the drain does not settle");
+    panic!("the drain does not converge");
 }
 
-/// How many tasks of the service the nodes that are not drained can have.
+/// Returns how many tasks of the service fit on the nodes that are not drained.
 fn room(case: &Case) -> u64 {
     let limits = [(4_u64).checked_div(case.cpus), Some(case.max_per_node).filter(|most| *most > 0), case.port.then_some(1)];
     let each = limits.into_iter().flatten().min().unwrap_or(u64::MAX);
@@ -107,7 +108,7 @@ proptest! {
         drain_all(&mut bed, &case);
         let deadline = case.deadline.map(|millis| bed.now.plus(Duration::from_millis(millis)));
         run(&mut bed, case.cuts, |bed| {
-            assert!(in_move(bed, web) <= most(case.most), "{} in move", in_move(bed, web));
+            assert!(in_move(bed, web) <= most(case.most), "{} slots are moving", in_move(bed, web));
             assert!(serving(bed, web) >= served || deadline.is_some_and(|at| bed.now >= at), "only {} of {served}", serving(bed, web));
         });
         if room(&case) >= case.replicas {
@@ -121,7 +122,7 @@ proptest! {
         }
     }
 
-    /// Which leaders decided, and where the passes were cut, does not matter in the end.
+    /// The result does not depend on leader changes or on where passes were cut short.
     #[test]
     fn a_drain_ends_alike_whoever_leads(case in case()) {
         let ends: Vec<BTreeMap<u128, usize>> = [0, case.cuts].into_iter().map(|cuts| {
@@ -135,7 +136,7 @@ proptest! {
         prop_assert_eq!((tasks(&ends[0]), left(&ends[0])), (tasks(&ends[1]), left(&ends[1])));
     }
 
-    /// E18: an update and a drain at the same time stay within the limits of both.
+    /// A concurrent update and drain stay within the limits of both.
     #[test]
     fn a_drain_during_an_update_keeps_both_limits(case in case(), before in 0_usize..6) {
         let (mut bed, web) = settled(&case);
@@ -149,7 +150,7 @@ proptest! {
         let limit = most(case.most.max(case.parallelism));
         let out = if case.start_first && !case.port && case.max_per_node == 0 { 0 } else { most(case.parallelism) };
         run(&mut bed, case.cuts, |bed| {
-            assert!(in_move(bed, web) <= limit, "{} in move", in_move(bed, web));
+            assert!(in_move(bed, web) <= limit, "{} slots are moving", in_move(bed, web));
             assert!(serving(bed, web) + out >= served.min(most(case.replicas)), "{} of {served}", serving(bed, web));
         });
         if room(&case) > case.replicas {

@@ -1,4 +1,4 @@
-//! Canaries: the first places, then a user's word.
+//! Tests of canary updates: the first slots are updated, and the rest wait for promotion.
 
 use super::*;
 
@@ -14,9 +14,9 @@ fn canaries_run_beside_the_rest_until_they_are_promoted() {
     let (mut bed, web) = with_canaries(5, 2);
     assert_eq!((running(&bed, web, "web:2").len(), running(&bed, web, "web:1").len()), (2, 3));
     let status = status(&bed, web);
-    assert_eq!((status.state, status.message.as_str()), (UpdateState::Canary, "2 of 5 places are updated: waiting to be promoted"));
+    assert_eq!((status.state, status.message.as_str()), (UpdateState::Canary, "2 of 5 tasks updated: waiting to be promoted"));
     let watched = running(&bed, web, "web:2").iter().filter_map(|task| task.life.ran).max().unwrap();
-    assert!(bed.now >= watched.plus(Duration::from_secs(5)), "they have been watched");
+    assert!(bed.now >= watched.plus(Duration::from_secs(5)), "the monitor period has passed");
     steer(&mut bed, web, Steer::Promote);
     bed.settle_checked(|bed| assert!(in_flight(bed, web, "web:2") <= 1));
     assert!(all_run(&bed, web, "web:2", 5));
@@ -48,7 +48,7 @@ fn waiting_canaries_give_way_to_another_spec_and_to_a_rollback() {
     image(&mut bed, web, "web:3");
     bed.settle();
     assert_eq!((state(&bed, web), running(&bed, web, "web:3").len()), (Some(UpdateState::Canary), 1));
-    assert_eq!(running(&bed, web, "web:2").len(), 0, "the canary of the spec before is the first to go");
+    assert_eq!(running(&bed, web, "web:2").len(), 0, "the previous spec's canary is replaced first");
     let service = bed.view().service(web).cloned().unwrap();
     let (from, to) = (service.spec_version, service.update.as_ref().unwrap().base);
     bed.apply(vec![Change::Service(web, ServiceStep::RollBack { from, to, author: Author::default() })]);

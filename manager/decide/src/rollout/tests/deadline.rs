@@ -1,8 +1,8 @@
-//! The progress deadline: nothing waits for ever.
+//! Tests of the progress deadline, which ensures that no update waits forever.
 
 use super::*;
 
-/// More than any node has.
+/// Raises the service's reservation above the capacity of any node.
 fn grow(bed: &mut Testbed, web: ServiceId) {
     bed.update(web, |spec| spec.task.reservation.nano_cpus = 64_000_000_000);
 }
@@ -15,9 +15,9 @@ fn an_update_that_finds_no_room_pauses_and_says_which_task_waits_and_why() {
     bed.settle();
     let status = status(&bed, web);
     assert_eq!(status.state, UpdateState::Paused);
-    let expected = "update paused: no progress for 600 s: web.1 is pending: no suitable node: node-1 needs 64 CPUs";
+    let expected = "update paused: no progress for 600 s: web.1 is pending: no suitable node: node-1 has insufficient CPU (64 requested";
     assert!(status.message.starts_with(expected), "{}", status.message);
-    assert_eq!(running(&bed, web, "web:1").len(), 3, "no old task stops for nothing");
+    assert_eq!(running(&bed, web, "web:1").len(), 3, "no old task stops needlessly");
     assert!(bed.now.since(began) < Duration::from_secs(660));
 }
 
@@ -42,7 +42,7 @@ fn past_the_deadline_the_update_goes_on_when_that_is_the_action() {
         bed.settle();
         let status = status(&bed, web);
         assert_eq!((status.state, status.failed), (UpdateState::Completed, 3), "{}", status.message);
-        assert_eq!(status.message, "update completed, but 3 of 3 places do not run it, such as web.1");
+        assert_eq!(status.message, "update completed, but 3 of 3 tasks are not running the target version, such as web.1");
     }
 }
 
@@ -58,7 +58,7 @@ fn each_place_that_comes_to_run_gives_the_next_one_the_whole_time() {
     assert!(all_run(&bed, web, "web:2", 4));
 }
 
-/// A container that starts, is not ready and never will be.
+/// The container starts but never becomes ready.
 #[test]
 fn a_task_that_never_gets_ready_is_waited_for_until_the_deadline() {
     let (mut bed, web) = settled(2, 2, |spec| spec.update.order = UpdateOrder::StartFirst);
@@ -74,7 +74,7 @@ fn a_task_that_never_gets_ready_is_waited_for_until_the_deadline() {
     assert_eq!(message, format!("update paused: no progress for 600 s: web.1 is not ready on node-{node}: connection refused"));
 }
 
-/// The time that an old task takes to stop is no lack of progress.
+/// The time that an old task takes to stop does not count against the deadline.
 #[test]
 fn a_task_that_may_take_long_to_stop_does_not_run_into_the_deadline() {
     let (mut bed, web) = settled(2, 2, |spec| {
@@ -114,7 +114,8 @@ fn a_resumed_update_has_the_whole_time_again() {
     assert_eq!(running(&bed, web, "web:1").len(), 2);
 }
 
-/// What they all waited for comes when none of them has a seat any more.
+/// The dependency becomes available only after all slots have timed out and stopped counting
+/// against the parallelism.
 #[test]
 fn places_that_were_given_up_do_not_come_back_all_at_once() {
     for mode in [ServiceMode::Global, ServiceMode::Replicated { replicas: 5 }] {

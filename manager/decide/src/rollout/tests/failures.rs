@@ -1,8 +1,8 @@
-//! What counts as a failure, how many are borne, and what follows.
+//! Tests of update failures: what counts as one, how many are tolerated, and the failure actions.
 
 use super::*;
 
-/// A task ends by itself, with words.
+/// Makes a task exit with the given output.
 fn end_saying(bed: &mut Testbed, task: &Task, state: TaskState, output: &str) {
     let exit_code = Some(i32::from(state == TaskState::Failed));
     let container = Some(ContainerStatus { exit_code, ..ContainerStatus::default() });
@@ -10,7 +10,7 @@ fn end_saying(bed: &mut Testbed, task: &Task, state: TaskState, output: &str) {
     bed.apply(vec![Change::Task(task.id, TaskStep::Report(task.node.unwrap(), status))]);
 }
 
-/// The first new task, once it runs.
+/// Starts an update and returns its first running task.
 fn first_new(bed: &mut Testbed, web: ServiceId) -> Arc<Task> {
     image(bed, web, "web:2");
     live_until(bed, |bed| !running(bed, web, "web:2").is_empty());
@@ -25,9 +25,9 @@ fn the_first_failure_pauses_an_update_and_the_message_says_what_happened() {
     end_saying(&mut bed, &task, TaskState::Failed, "starting\nno \u{1b}database\n\n");
     bed.pass();
     let (node, status) = (task.node.unwrap().bits(), status(&bed, web));
-    let expected = format!("update paused: web.1 failed 3 s after its start on node-{node}: exit code 1 (last output: no  database)");
+    let expected = format!("update paused: web.1 failed 3 s after starting on node-{node}: exit code 1 (last output: no  database)");
     assert_eq!((status.state, status.message, status.failed), (UpdateState::Paused, expected, 1));
-    assert_eq!(running(&bed, web, "web:1").len(), 2, "the failure was seen before the next slot was taken on");
+    assert_eq!(running(&bed, web, "web:1").len(), 2, "the failure was seen before the next slot was started");
 }
 
 #[test]
@@ -47,11 +47,12 @@ fn an_image_that_cannot_be_had_pauses_at_once_and_costs_no_replica() {
     let fixed = bed.now;
     bed.settle();
     assert!(all_run(&bed, web, "web:3", 5));
-    assert!(bed.now.since(fixed) < Duration::from_secs(60), "what the broken spec earned does not delay the next one");
+    assert!(bed.now.since(fixed) < Duration::from_secs(60), "the broken spec's backoff does not delay the next spec");
     assert_eq!(state(&bed, web), Some(UpdateState::Completed));
 }
 
-/// Takes turns in which each new task dies some seconds after it ran. The fewest old tasks that ran at a time.
+/// Runs the cluster while each new task crashes `after` it starts. Returns the lowest number of old
+/// tasks running at any time.
 fn live_with_deaths(bed: &mut Testbed, web: ServiceId, after: Duration) -> usize {
     let mut least = usize::MAX;
     for _ in 0..600 {
@@ -115,7 +116,7 @@ fn a_task_that_is_done_too_soon_has_failed_and_one_that_ends_later_has_not() {
     end_saying(&mut bed, &task, TaskState::Complete, "");
     bed.pass();
     assert_eq!(state(&bed, web), Some(UpdateState::Paused));
-    assert!(status(&bed, web).message.contains("web.1 ended"), "{}", status(&bed, web).message);
+    assert!(status(&bed, web).message.contains("web.1 exited"), "{}", status(&bed, web).message);
 
     let (mut bed, web) = settled(2, 2, |spec| spec.update.delay = Duration::from_secs(60));
     let task = first_new(&mut bed, web);
@@ -158,7 +159,8 @@ fn a_failure_in_the_last_monitor_period_is_seen() {
     assert_eq!(state(&bed, web), Some(UpdateState::Paused));
 }
 
-/// One place loops through failures while the update goes on, for longer than there is history; that is one failed place.
+/// One slot crash-loops during the update for longer than the task history reaches. It still counts
+/// as one failed slot.
 #[test]
 fn a_share_of_failed_places_is_borne_and_a_place_counts_once() {
     let (mut bed, web) = settled(2, 4, |spec| {
@@ -177,7 +179,7 @@ fn a_share_of_failed_places_is_borne_and_a_place_counts_once() {
     let status = status(&bed, web);
     assert_eq!((status.failed, status.state, status.places), (1, UpdateState::Completed, 4), "{}", status.message);
     assert_eq!(running(&bed, web, "web:2").len(), 3);
-    assert_eq!(status.message, "update completed, but 1 of 4 places do not run it, such as web.1");
+    assert_eq!(status.message, "update completed, but 1 of 4 tasks are not running the target version, such as web.1");
 }
 
 #[test]
@@ -201,7 +203,7 @@ fn continue_goes_on_whatever_fails_and_says_so() {
         live_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::Completed));
         let status = status(&bed, web);
         assert_eq!((status.failed, running(&bed, web, "web:1").len()), (3, 0));
-        assert_eq!(status.message, "update completed, but 3 of 3 places do not run it, such as web.1");
+        assert_eq!(status.message, "update completed, but 3 of 3 tasks are not running the target version, such as web.1");
     }
 }
 
@@ -279,5 +281,5 @@ fn without_an_earlier_spec_a_rollback_is_a_pause() {
         bed.update(web, |spec| drop(spec.labels.insert("count".to_owned(), count.to_string())));
     }
     live_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::Paused));
-    assert!(status(&bed, web).message.ends_with("there is no earlier spec to go back to"), "{}", status(&bed, web).message);
+    assert!(status(&bed, web).message.ends_with("there is no earlier revision to roll back to"), "{}", status(&bed, web).message);
 }

@@ -1,10 +1,11 @@
-//! Leaders that come and go in any step (failures A3 to A8), and the bounds that hold all the while (invariant I11).
+//! Tests of leader changes at every step of an update, and of the parallelism and availability
+//! bounds that must hold throughout.
 
 use std::collections::BTreeSet;
 
 use super::*;
 
-/// Another leader knows nothing but the state.
+/// Simulates a new leader, which has only the replicated state.
 fn elect(bed: &mut Testbed) {
     bed.dirty = Dirty::all();
 }
@@ -93,7 +94,8 @@ fn a8_managers_that_restart_in_the_middle_restart_no_container() {
     assert!(all_run(&bed, web, "web:2", 6));
 }
 
-/// What an update may never do: hold more places than it may, or leave fewer running than it promised.
+/// Asserts that the update has no more slots in flight, and no fewer running, than its bounds
+/// allow.
 fn stays_within(bed: &Testbed, web: ServiceId, target: &str, (most, floor): (usize, usize)) {
     let in_flight = in_flight(bed, web, target);
     assert!(in_flight <= most, "{in_flight} of {most} in flight");
@@ -102,8 +104,8 @@ fn stays_within(bed: &Testbed, web: ServiceId, target: &str, (most, floor): (usi
     assert!(running.len() >= floor, "{running:?} run, the floor is {floor}");
 }
 
-/// One turn, in which the leader may fall: before, in the middle of, or after its plan. When nothing is
-/// left to move, time jumps to the next moment.
+/// Runs one round in which the leader may fail before, during or after proposing its plan. If
+/// nothing changed, time jumps to the next wake-up.
 fn turn(bed: &mut Testbed, fall: u8) {
     let planned = match fall {
         0..=3 => {
@@ -126,7 +128,8 @@ fn turn(bed: &mut Testbed, fall: u8) {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, max_shrink_iters: 500, ..ProptestConfig::default() })]
 
-    /// I11, in every step of updates that succeed, that pause and that go back, with leaders that fall in the middle of their plans.
+    /// The bounds hold at every step of updates that succeed, pause or roll back, even if leaders
+    /// fail in the middle of their plans.
     #[test]
     fn an_update_never_leaves_its_bounds_whoever_leads(
         nodes in 1_u128..5, replicas in 1_usize..8, parallelism in 0_usize..4, delay in 0_u64..3, start_first: bool,

@@ -1,4 +1,4 @@
-//! What becomes of an update when nodes close, go and come back, or change their labels.
+//! Tests of updates while nodes are paused, disconnect, return or change their labels.
 
 use super::*;
 use crate::testbed::node_id;
@@ -31,7 +31,8 @@ fn a_stopping_task_on_a_node_that_is_lost_does_not_hold_the_update() {
     assert!(all_run(&bed, web, "web:2", 2));
 }
 
-/// A global service of which an update was overtaken when node 1 had its task stopped, and no task of the new spec yet; then that node closed.
+/// Creates a global service whose update is superseded after node 1 has stopped its old task but
+/// before it runs the new one. `close` makes that node unavailable.
 fn overtaken(change: impl FnOnce(&mut ServiceSpec), close: impl FnOnce(&mut Testbed)) -> (Testbed, ServiceId) {
     let mut bed = Testbed::new(4);
     let mut spec = ServiceSpec { mode: ServiceMode::Global, ..spec("agent", 0) };
@@ -52,7 +53,7 @@ fn a_place_that_an_overtaken_update_stopped_keeps_its_seat_while_its_node_is_awa
     let (mut bed, agent) = overtaken(|_| (), |bed| bed.set_node(1, NodeState::Disconnected));
     let until = bed.now.plus(Duration::from_secs(60));
     live_until(&mut bed, |bed| {
-        assert_eq!(running(bed, agent, "web:1").len(), 3, "one place at a time");
+        assert_eq!(running(bed, agent, "web:1").len(), 3, "one slot at a time");
         bed.now > until
     });
     bed.set_node(1, NodeState::Ready);
@@ -63,7 +64,8 @@ fn a_place_that_an_overtaken_update_stopped_keeps_its_seat_while_its_node_is_awa
 
 #[test]
 fn a_place_that_an_overtaken_update_stopped_is_given_up_at_the_deadline() {
-    // The new task finds no room before the old one has ended, and none on a paused node.
+    // The new task does not fit until the old one has stopped, and a paused node does not accept
+    // it.
     let (mut bed, agent) = overtaken(
         |spec| {
             spec.update.failure_action = FailureAction::Continue;
@@ -74,7 +76,7 @@ fn a_place_that_an_overtaken_update_stopped_is_given_up_at_the_deadline() {
     bed.settle();
     assert_eq!(running(&bed, agent, "web:3").len(), 3);
     let message = status(&bed, agent).message;
-    assert!(message.starts_with("update completed, but 1 of 4 places do not run it, such as agent."), "{message}");
+    assert!(message.starts_with("update completed, but 1 of 4 tasks are not running the target version, such as agent."), "{message}");
     bed.update_node(1, |node| node.availability = Availability::Active);
     bed.settle();
     assert!(all_run(&bed, agent, "web:3", 4));
@@ -130,7 +132,7 @@ fn a_rollback_waits_for_the_place_that_the_update_had_in_flight_though_there_is_
     bed.apply(vec![Change::Service(web, ServiceStep::RollBack { from, to, author: Author::default() })]);
     let until = bed.now.plus(Duration::from_secs(60));
     live_until(&mut bed, |bed| {
-        assert_eq!(bed.running(web).len(), 2, "one place at a time");
+        assert_eq!(bed.running(web).len(), 2, "one slot at a time");
         bed.now > until
     });
     bed.update_node(node, |node| node.availability = Availability::Active);
@@ -138,7 +140,8 @@ fn a_rollback_waits_for_the_place_that_the_update_had_in_flight_though_there_is_
     assert!(all_run(&bed, web, "web:1", 3));
 }
 
-/// Tasks of the spec before stay where a constraint that came later holds, and only as long as it does.
+/// Tasks of an older spec stay on their node for as long as it satisfies a constraint that was
+/// added later.
 #[test]
 fn a_node_that_no_longer_meets_a_constraint_that_came_later_loses_its_tasks() {
     let (mut bed, web) = settled(3, 3, |_| ());

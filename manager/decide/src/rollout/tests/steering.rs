@@ -1,4 +1,4 @@
-//! What users say while an update runs: pause, resume, another spec, another number of tasks.
+//! Tests of user actions during an update: pausing, resuming, changing the spec and scaling.
 
 use super::*;
 
@@ -67,7 +67,8 @@ fn another_spec_takes_over_from_a_pause_and_from_a_rollback() {
     assert_eq!(state(&bed, web), Some(UpdateState::Completed));
 }
 
-/// The old task is what is wanted again; that it is not ready for a moment is no reason to give it up for the other.
+/// The old task matches the spec again. Being briefly unready is no reason to replace it with the
+/// prepared task.
 #[test]
 fn a_prepared_task_of_an_update_that_was_taken_back_never_runs() {
     let (mut bed, web) = settled(2, 2, |_| ());

@@ -1,9 +1,10 @@
-//! Labels of Traefik's first version. They are refused, with the lines that say the same today.
+//! Rejects Traefik v1 labels, and suggests the equivalent v2 labels.
 
 use super::sheet::{Sheet, list};
 use crate::validate::Problem;
 
-/// Files that have the lines of both versions go by the new ones.
+/// Returns an error if a service has only v1 rules. If it has both versions, the newer labels are
+/// used.
 pub(super) fn refusal(sheet: &Sheet, service: &str) -> Option<Problem> {
     let keys = sheet.unread("");
     let key = keys.iter().find(|key| key.ends_with(".frontend.rule")).filter(|_| sheet.names("http.routers").is_empty())?;
@@ -12,12 +13,12 @@ pub(super) fn refusal(sheet: &Sheet, service: &str) -> Option<Problem> {
     let port =
         sheet.get(&format!("{segment}port")).map(|port| format!(" and traefik.http.services.{service}.loadbalancer.server.port={port}"));
     let others = Some(sheet.unread("").join(", ")).filter(|others| !others.is_empty());
-    let others = others.map(|others| format!("; these need their new form too: {others}")).unwrap_or_default();
-    let reason = format!("is of Traefik 1: write traefik.http.routers.{service}.rule={rule}{}{others}", port.unwrap_or_default());
+    let others = others.map(|others| format!("; these labels must be converted too: {others}")).unwrap_or_default();
+    let reason = format!("is a Traefik v1 label: use traefik.http.routers.{service}.rule={rule}{}{others}", port.unwrap_or_default());
     Some(Problem { field: format!("labels[{key}]"), reason })
 }
 
-/// From `Host:a,b;PathPrefix:/c`.
+/// Converts a v1 rule such as `Host:a,b;PathPrefix:/c`.
 fn rule(old: &str) -> String {
     let part = |part: &str| {
         let (name, values) = part.split_once(':')?;

@@ -1,13 +1,14 @@
-//! Traefik's middlewares in our words.
+//! Converts Traefik middlewares to route options.
 
 use cluster_types::route::Middleware;
 
 use super::sheet::Sheet;
 use super::{Reader, bare};
 
-/// Middlewares that one name may stand for, through chains of chains.
+/// The maximum number of middlewares that one name may expand to through nested chains.
 const MOST: usize = 64;
-/// Options of `headers` that set one header of the answer: to this value, or to their own.
+/// Options of `headers` that set one response header, either to the fixed value given here or to
+/// the option's value.
 const HEADERS: [(&str, &str, Option<&str>); 10] = [
     ("framedeny", "x-frame-options", Some("DENY")),
     ("customframeoptionsvalue", "x-frame-options", None),
@@ -20,20 +21,22 @@ const HEADERS: [(&str, &str, Option<&str>); 10] = [
     ("permissionspolicy", "permissions-policy", None),
     ("featurepolicy", "feature-policy", None),
 ];
-/// Options without which others would get in than the labels say, and what to do about each.
+/// Unsupported options that cannot be ignored without changing who gets access, each with its
+/// remedy.
 const GUARDS: [(&str, &str); 5] = [
-    ("usersfile", "hosts read no files of users: put its lines into basicauth.users"),
-    ("headerfield", "the user's name is in the header Authorization alone"),
-    ("ipstrategy", "name the balancers instead: cluster route settings --trust ADDRESS"),
-    ("authresponseheadersregex", "name the headers in authResponseHeaders"),
-    ("allowedhosts", "name the hosts in the rule"),
+    ("usersfile", "copy the lines of the file into basicauth.users"),
+    ("headerfield", "read the user name from the Authorization header instead"),
+    ("ipstrategy", "list the trusted load balancers instead, with `cluster route settings --trust ADDRESS`"),
+    ("authresponseheadersregex", "list the headers in authResponseHeaders"),
+    ("allowedhosts", "list the hosts in the rule"),
 ];
 
-/// Keys and values of our options.
+/// Route options as keys and values.
 type Options = Vec<(&'static str, String)>;
 
 impl Reader<'_> {
-    /// Adds what a name stands for: what labels of the stack define, else what has the name in the whole cluster.
+    /// Appends a named middleware to `chain`. A definition in the stack's labels takes precedence
+    /// over a cluster-wide one.
     pub(super) fn middleware(&mut self, name: &str, chain: &mut Vec<Middleware>, met: &mut Vec<String>) -> Result<(), String> {
         let front = format!("http.middlewares.{}", bare(name).to_lowercase());
         let mut sheets = [self.sheet].into_iter().chain(self.siblings).filter(|_| !name.ends_with("@file"));
@@ -43,7 +46,7 @@ impl Reader<'_> {
         };
         met.push(name.to_owned());
         if met.len() > MOST {
-            return Err(format!("middleware {} is a chain that has itself in it, or more than {MOST} others", met[0]));
+            return Err(format!("middleware {} is a chain that contains itself or more than {MOST} middlewares", met[0]));
         }
         let within = |why: String| format!("middleware {name}: {why}");
         for kind in sheet.names(&front) {
@@ -62,7 +65,8 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Where one of Traefik's services is, which the labels of any service of the stack may define.
+    /// Returns the address of a Traefik service, which the labels of any service in the stack may
+    /// define.
     fn place_of(&self, name: &str) -> String {
         let key = format!("http.services.{}.loadbalancer.server.port", bare(name).to_lowercase());
         let found = [self.sheet].into_iter().chain(self.siblings).find_map(|sheet| Some(format!("{}:{}", sheet.service, sheet.get(&key)?)));
@@ -79,7 +83,7 @@ struct Part<'a> {
 impl Part<'_> {
     fn options(&self, kind: &str, reader: &Reader<'_>) -> Result<Options, String> {
         if let Some((option, fix)) = GUARDS.iter().find(|(option, _)| !self.sheet.unread(&self.key(option)).is_empty()) {
-            return Err(format!("{option} cannot be honoured: {fix}"));
+            return Err(format!("{option} is not supported: {fix}"));
         }
         let replaced = || format!("{} {}", self.text("regex"), self.text("replacement"));
         Ok(match kind {
@@ -106,9 +110,9 @@ impl Part<'_> {
                 vec![("error-page", format!("{page} {}", self.words("status")))]
             }
             "headers" => self.headers(),
-            // Routers try again and leave failing replicas alone by themselves.
+            // Routers already retry requests and avoid failing replicas.
             "retry" | "circuitbreaker" | "contenttype" => Vec::new(),
-            _ => return Err(format!("hosts cannot do this {kind}: take it out of the router's middlewares")),
+            _ => return Err(format!("{kind} is not supported: remove it from the router's middlewares")),
         })
     }
 
@@ -117,7 +121,8 @@ impl Part<'_> {
         for (option, key) in [("customrequestheaders.", "request-header"), ("customresponseheaders.", "response-header")] {
             options.extend(self.sheet.below(&self.key(option)).iter().map(|(name, value)| (key, format!("{name}: {value}"))));
         }
-        // An answer meets the last middleware first, and a value of one's own counts more than a fixed one.
+        // A response passes through the last middleware first, and a custom value overrides a fixed
+        // one.
         for (option, name, fixed) in HEADERS.into_iter().rev() {
             let value = if fixed.is_some() { fixed.filter(|_| self.is(option)) } else { self.sheet.get(&self.key(option)) };
             options.extend(value.map(|value| ("response-header", format!("{name}: {value}"))));

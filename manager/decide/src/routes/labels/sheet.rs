@@ -1,4 +1,5 @@
-//! The `traefik.*` labels of a service and of its containers. It remembers which were read, so that none is dropped in silence.
+//! The `traefik.*` labels of a service and its containers. Tracks which labels were read, so that
+//! none is silently ignored.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,11 +9,11 @@ use cluster_types::ServiceSpec;
 
 const FRONT: &str = "traefik.";
 
-/// See the module.
+/// The Traefik labels of one service.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Sheet {
     pub(super) service: String,
-    /// Each value and whether it was read, by its key in small letters and without `traefik.`.
+    /// Each value and whether it was read, by its lower-case key without `traefik.`.
     labels: BTreeMap<String, (String, Cell<bool>)>,
 }
 
@@ -39,26 +40,26 @@ impl Sheet {
     }
 
     pub(super) fn number<T: FromStr>(&self, key: &str) -> Result<Option<T>, String> {
-        self.get(key).map(|value| value.parse().map_err(|_| format!("{FRONT}{key}: `{value}` is no number that fits"))).transpose()
+        self.get(key).map(|value| value.parse().map_err(|_| format!("{FRONT}{key}: `{value}` is not a number in the allowed range"))).transpose()
     }
 
     pub(super) fn list(&self, key: &str) -> Vec<String> {
         list(self.get(key).unwrap_or_default())
     }
 
-    /// The rest of each key that begins so, with its value.
+    /// Returns the labels whose key starts with `front`, with that prefix removed.
     pub(super) fn below<'a>(&'a self, front: &str) -> Vec<(&'a str, &'a str)> {
         self.keys(front).filter_map(|key| Some((&key[front.len()..], self.get(key)?))).collect()
     }
 
-    /// The words that follow in keys. That reads none of them.
+    /// Returns the distinct key segments that follow `front`. Does not mark any label as read.
     pub(super) fn names(&self, front: &str) -> Vec<String> {
         let front = format!("{front}.");
         let names: BTreeSet<&str> = self.keys(&front).filter_map(|key| key[front.len()..].split('.').next()).collect();
         names.into_iter().map(ToOwned::to_owned).collect()
     }
 
-    /// The whole keys that begin so and that nobody has read.
+    /// Returns the full keys that start with `front` and have not been read.
     pub(super) fn unread(&self, front: &str) -> Vec<String> {
         self.keys(front).filter(|key| !self.labels[*key].1.get()).map(|key| format!("{FRONT}{key}")).collect()
     }

@@ -1,4 +1,4 @@
-//! Labels as people write them, and the routes and sentences that they give.
+//! Tests of converting realistic Traefik labels to routes, notes and errors.
 
 use super::*;
 use crate::testbed::{Testbed, ingress_port, spec};
@@ -25,13 +25,14 @@ fn routers_become_routes() {
         ("http.routers.r.tls.domains[0].sans=*.a.example", "https://a.example,priority=17,label=r,certificate=*.a.example"),
         (
             "http.routers.r.tls.certresolver=le; http.routers.r.rule=PathPrefix(`/a`); http.services.s.loadbalancer.sticky.cookie.name=c; docker.network=n",
-            "https://*,rule=PathPrefix(`/a`),priority=16,sticky=c,label=r\nwithout effect on its routes: traefik.docker.network",
+            "https://*,rule=PathPrefix(`/a`),priority=16,sticky=c,label=r\nthese \
+             labels have no effect on routes: traefik.docker.network",
         ),
         (
             "http.routers.t.rule=Host(`a.example`); http.routers.t.tls=true",
             "https://a.example,priority=17,label=t\nhttp://a.example,priority=17,label=r",
         ),
-        ("enable=false", "traefik.enable=false: its labels give no route"),
+        ("enable=false", "traefik.enable=false: no routes are created from its labels"),
     ] {
         assert_eq!(said(&format!("{RULE}; {more}")), routes);
     }
@@ -45,8 +46,8 @@ fn nothing_is_more_open_than_its_labels_say() {
         ("P.rule=Host(`a.example`); P.middlewares=in; P.priority=99", "https://a.example,priority=99,label=p,basic-auth", "label=r"),
         ("P.rule=Host(`b.example`); P.service=noop@internal", "label=p,deny=0.0.0.0/0 ::/0", "refused"),
         ("P.rule=PathPrefix(`/`); P.service=noop@internal; P.middlewares=up", "http://*", "https://*"),
-        ("P.rule=Host(`b.example`); P.middleware=in", "refused: traefik.http.routers.p.middleware is no", "b.example"),
-        ("enable=", "give no route", "a.example"),
+        ("P.rule=Host(`b.example`); P.middleware=in", "refused: traefik.http.routers.p.middleware is not a known", "b.example"),
+        ("enable=", "no routes are created", "a.example"),
     ] {
         let said = said(&format!("{RULE}; {known}; {}", labels.replace("P.", "http.routers.p.")));
         assert!(said.contains(there) && !said.contains(missing), "{said}");
@@ -62,9 +63,9 @@ fn middlewares_become_options_or_refuse_the_route() {
         ("M.ipwhitelist.sourcerange=10.0.0.0/8, ::1", ",allow=10.0.0.0/8 ::1/128"),
         ("M.errors.status=500-599; M.errors.service=oops; M.errors.query=/{status}", ",error-page=http://pages:81/{status} 500-599"),
         ("M.headers.stsSeconds=9; M.headers.stsPreload=true", ",response-header=strict-transport-security: max-age=9; preload"),
-        ("M.chain.middlewares=m", "more than 64 others"),
-        ("M.basicauth.usersfile=/users", "put its lines into basicauth.users"),
-        ("M.digestauth.users=a", "take it out of the router's middlewares"),
+        ("M.chain.middlewares=m", "more than 64 middlewares"),
+        ("M.basicauth.usersfile=/users", "copy the lines of the file into basicauth.users"),
+        ("M.digestauth.users=a", "remove it from the router's middlewares"),
     ] {
         let said = said(&format!("{RULE}; http.routers.r.middlewares=m; {}", labels.replace("M.", "http.middlewares.m.")));
         assert!(said.ends_with(end), "{said}");
@@ -95,8 +96,8 @@ fn labels_count_when_they_change_and_no_other_proxy_reads_them() {
     let made = routes(&bed, labelled("web", RULE));
     assert_eq!(made.len(), 2);
     bed.create(1, labelled("web", RULE));
-    assert_eq!(routes(&bed, labelled("web", RULE)), [], "a service of an earlier version is not opened by being scaled");
-    assert_eq!(routes(&bed, ServiceSpec { routes: made, ..spec("web", 1) }), [], "routes go with their labels");
+    assert_eq!(routes(&bed, labelled("web", RULE)), [], "scaling a service created by an earlier version does not expose it");
+    assert_eq!(routes(&bed, ServiceSpec { routes: made, ..spec("web", 1) }), [], "routes are removed with their labels");
     bed.create(2, ServiceSpec { ports: vec![ingress_port(443)], ..spec("traefik", 1) });
     assert_eq!(routes(&bed, labelled("other", RULE)), []);
 }

@@ -1,5 +1,6 @@
-//! Random lives of services that are choosy about their nodes, on nodes whose labels and generic resources change. Each pass equals a full
-//! one and none of its changes is refused (the testbed checks); the state stays sound; in the end nothing waits that would fit.
+//! Chaos test of services with placement requirements, on nodes whose labels and generic resources
+//! change. Each pass equals a full pass and none of its changes is rejected (checked by the
+//! testbed), the state stays valid, and in the end no pending task would fit.
 
 use cluster_types::*;
 use proptest::prelude::*;
@@ -13,7 +14,7 @@ const NODES: u128 = 3;
 
 #[derive(Debug, Clone)]
 enum Act {
-    /// A service is made or becomes another.
+    /// Creates or updates a service.
     Service(u128, Shape),
     Remove(u128),
     Pool(u128, Option<GenericPool>),
@@ -127,7 +128,7 @@ fn live(bed: &mut Testbed, act: &Act) {
     assert_eq!(bed.state.check(), Vec::<String>::new());
 }
 
-/// What the state keeps of each node's load is what a walk over the tasks there finds.
+/// Checks that each node's cached load matches a scan of its tasks.
 fn the_fleet_knows_what_is_taken(bed: &Testbed) {
     let (view, dirty) = (bed.view(), Dirty::default());
     let draft = Draft::new(&view, bed.now, 0, &dirty);
@@ -151,7 +152,8 @@ fn the_fleet_knows_what_is_taken(bed: &Testbed) {
     assert!(view.nodes_down().eq(down));
 }
 
-/// What a running task was given is what it asked for, and is there.
+/// Checks that each running task has the generic resources that it requested, and that they exist
+/// on its node.
 fn given_is_right(bed: &Testbed) {
     let view = bed.view();
     for task in view.tasks().filter(|task| task.is_wanted() && task.holds_resources()) {

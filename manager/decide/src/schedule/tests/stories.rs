@@ -1,4 +1,4 @@
-//! Placement by example, on the simulated cluster.
+//! Scenario tests of scheduling on the simulated cluster.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use cluster_types::*;
 
 use crate::testbed::{Testbed, node_id, service_id, spec};
 
-/// A cluster whose nodes have the labels that are given for them, in order: `zone=a rack=1`.
+/// Creates a cluster with one node per entry, labeled as in `zone=a rack=1`.
 fn cluster(labels: &[&str]) -> Testbed {
     let mut bed = Testbed::new(labels.len() as u128);
     for (number, labels) in (1..).zip(labels) {
@@ -26,7 +26,7 @@ fn gpus(names: &[&str]) -> GenericPools {
     GenericPools::from([("gpu".to_owned(), GenericPool::Named(names.iter().map(|name| (*name).to_owned()).collect()))])
 }
 
-/// A service with something said of its placement.
+/// Returns a service spec with an edited placement.
 fn placed(name: &str, replicas: u64, edit: impl FnOnce(&mut Placement)) -> ServiceSpec {
     let mut spec = spec(name, replicas);
     edit(&mut spec.task.placement);
@@ -37,7 +37,7 @@ fn prefers(levels: &[&str]) -> Vec<String> {
     levels.iter().map(|level| format!("node.labels.{level}")).collect()
 }
 
-/// How many tasks run on each node, from the first.
+/// Returns the number of running tasks on each node, in node order.
 fn runs(bed: &Testbed, service: ServiceId) -> Vec<usize> {
     let running: BTreeMap<u128, usize> = bed.running(service);
     bed.view().nodes().map(|node| running.get(&node.id.bits()).copied().unwrap_or(0)).collect()
@@ -135,12 +135,12 @@ fn thousands_that_find_no_node_are_told_why_together() {
     let explains = |change: &&&Change| matches!(change, Change::Service(_, ServiceStep::Unplaced(_)));
     assert_eq!((plan.changes.iter().filter(created).count(), others.iter().filter(explains).count()), (5_000, 1));
     let web = bed.create(2, spec("web", 1));
-    assert!(bed.pass().changes.len() < 10, "one more service costs no word on those that wait");
+    assert!(bed.pass().changes.len() < 10, "adding a service does not rewrite the pending tasks");
     bed.settle();
     assert_eq!(bed.running(web).len(), 1);
     let waiting = bed.wanted(huge);
     let reason = waiting[0].status.error.clone().unwrap();
-    assert!(reason.starts_with("no suitable node: node-1 needs 9 CPUs, 4 free; "), "{reason}");
+    assert!(reason.starts_with("no suitable node: node-1 has insufficient CPU (9 requested, 4 free); "), "{reason}");
     assert!(waiting.iter().all(|task| task.status.state == TaskState::Pending && task.status.error.as_ref() == Some(&reason)));
 }
 
@@ -212,8 +212,7 @@ fn only_nodes_of_a_platform_of_the_image_are_taken() {
     let error = bed.wanted(none)[0].status.error.clone().unwrap();
     assert_eq!(
         error,
-        "no suitable node: node-1 is linux/aarch64, for which the service is not made; \
-         node-2 is linux/x86_64, for which the service is not made"
+        "no suitable node: node-1 has an unsupported platform (linux/aarch64); node-2 has an unsupported platform (linux/x86_64)"
     );
 }
 
@@ -223,7 +222,7 @@ fn wants_gpus(name: &str, replicas: u64, count: u64) -> ServiceSpec {
     spec
 }
 
-/// The instances of the tasks that run, in order.
+/// Returns the sorted GPU instances of the running tasks.
 fn given(bed: &Testbed, service: ServiceId) -> Vec<String> {
     let tasks = bed.wanted(service).into_iter().filter(|task| task.status.state == TaskState::Running);
     let mut given: Vec<String> = tasks.flat_map(|task| task.generic.get("gpu").cloned().unwrap_or_default()).collect();
@@ -241,7 +240,7 @@ fn each_task_gets_instances_of_its_own_and_the_next_waits_until_one_ends() {
     let more = bed.create(2, wants_gpus("more", 1, 2));
     bed.settle();
     let error = bed.wanted(more)[0].status.error.clone().unwrap();
-    assert_eq!(error, "no suitable node: node-1 needs 2 gpu, 0 free; node-2 needs 2 gpu, 0 free");
+    assert_eq!(error, "no suitable node: node-1 has insufficient gpu (2 requested, 0 free); node-2 has insufficient gpu (2 requested, 0 free)");
     bed.update(train, |spec| spec.mode = ServiceMode::Replicated { replicas: 1 });
     bed.settle();
     let all = [given(&bed, train), given(&bed, more)].concat();
@@ -262,7 +261,7 @@ fn a_task_whose_instance_is_gone_moves_and_the_others_stay() {
     assert_eq!(runs(&bed, train), [1, 2]);
     describe(&mut bed, 2, |node| node.generic = GenericPools::from([("gpu".to_owned(), GenericPool::Count(1))]));
     bed.settle();
-    assert_eq!(runs(&bed, train), [1, 1], "the third finds none");
+    assert_eq!(runs(&bed, train), [1, 1], "no instance is left for the third task");
     assert_eq!(bed.wanted(train).iter().filter(|task| task.status.state == TaskState::Pending).count(), 1);
 }
 
@@ -295,10 +294,10 @@ fn among_equals_a_node_that_has_the_image_is_taken_and_the_spread_stays() {
     assert_eq!(runs(&bed, many), [2, 2, 2, 2]);
     let other = bed.create(5, of("other", 1, "a", ""));
     bed.settle();
-    assert_eq!(runs(&bed, other), [1, 0, 0, 0], "node 3 has more to do");
+    assert_eq!(runs(&bed, other), [1, 0, 0, 0], "node 3 has more tasks");
 }
 
-/// There the new image was copied ahead.
+/// The new image was prefetched on those nodes.
 #[test]
 fn what_is_updated_stays_on_its_nodes_where_others_are_no_better() {
     let mut bed = Testbed::new(6);

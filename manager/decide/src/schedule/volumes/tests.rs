@@ -1,4 +1,5 @@
-//! Replicas and their data through updates, scaling, lost and drained nodes, in whole passes.
+//! Tests of replicas and their volumes through updates, scaling, node loss and drains, using
+//! complete passes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ fn with(name: &str, replicas: u64) -> ServiceSpec {
     spec
 }
 
-/// The node of each running slot.
+/// Returns the node of each running slot.
 fn places(bed: &Testbed, service: ServiceId) -> BTreeMap<u64, NodeId> {
     let runs = bed.wanted(service).into_iter().filter(|task| task.status.state == TaskState::Running);
     runs.map(|task| (task.slot, task.node.unwrap())).collect()
@@ -50,14 +51,14 @@ fn each_replica_finds_its_own_again() {
             bed.view().tasks_of_service(db).filter(|task| task.status.state == TaskState::Running).map(|task| task.slot).collect();
         assert!(running.is_sorted_by(|one, other| one < other), "two tasks write to one volume: {running:?}");
     };
-    // An update stops first by itself.
+    // The update automatically falls back to stop-first order.
     bed.update(db, |spec| {
         spec.update.order = UpdateOrder::StartFirst;
         spec.task.container.image = "web:2".to_owned();
     });
     bed.settle_checked(one_at_a_time);
     assert_eq!(places(&bed, db), first);
-    // Also when it comes back while the last one still stops.
+    // The same holds if a slot is refilled while its last task is still stopping.
     bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 1 });
     bed.pass();
     bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 3 });
@@ -65,7 +66,8 @@ fn each_replica_finds_its_own_again() {
     assert_eq!(places(&bed, db), first);
 }
 
-/// A database that is made anew while the old one still stops, and one that was to leave its node and may stay after all.
+/// Covers a database that is recreated while the old one is still stopping, and one whose drain is
+/// canceled.
 #[test]
 fn a_volume_is_not_written_by_who_comes_and_who_goes_at_once() {
     let mut bed = Testbed::new(1);
@@ -75,7 +77,7 @@ fn a_volume_is_not_written_by_who_comes_and_who_goes_at_once() {
     let db = bed.create(2, with("data", 1));
     bed.pass();
     let old_task = bed.view().tasks_of_service(old).next().unwrap().id.short();
-    assert_eq!(errors(&bed, db), [format!("waits for task {old_task} to end, which has volume data")]);
+    assert_eq!(errors(&bed, db), [format!("waiting for task {old_task} to stop, because it uses volume data")]);
     bed.settle();
     assert_eq!(places(&bed, db).len(), 1);
 
@@ -88,7 +90,7 @@ fn a_volume_is_not_written_by_who_comes_and_who_goes_at_once() {
     });
 }
 
-/// The node hears what it is told, and nobody hears it.
+/// The node may still receive assignments, although its reports do not reach the managers.
 #[test]
 fn who_follows_on_a_lost_node_waits_for_who_may_still_run_there() {
     let mut bed = Testbed::new(1);
@@ -152,13 +154,13 @@ fn a_replica_waits_for_its_lost_node_and_says_so() {
     bed.set_node(number, NodeState::Down);
     bed.settle();
     assert_eq!(errors(&bed, db), [format!("waits for node-{number}, which is down and has volume data")]);
-    // Also a successor, after the node was removed: then only a user can give the data up.
+    // A replacement also waits after the node is removed. Only a user can discard the data.
     bed.remove(ObjectKey::Node(home));
     bed.settle();
-    assert_eq!(errors(&bed, db), ["volume data is on a node that was removed; cluster volume rm --force data gives the data up"]);
+    assert_eq!(errors(&bed, db), ["volume data is on a node that was removed; to discard its data, run `cluster volume rm --force data`"]);
     let view = bed.view();
     let table = why(&view, bed.now, Subject::Service(db)).unwrap();
-    assert_eq!(table.remedies, ["without its data: cluster volume rm --force data"]);
+    assert_eq!(table.remedies, ["discard the data with `cluster volume rm --force data`"]);
     let id = view.volumes_named("data").next().unwrap().id;
     bed.remove(ObjectKey::Named(id));
     bed.settle();
@@ -191,9 +193,9 @@ fn a_drain_names_what_cannot_move() {
     bed.update_node(home.bits(), |spec| spec.availability = Availability::Drain);
     bed.settle();
     let hostname = format!("node-{}", home.bits());
-    let why = format!("volume data is on {hostname}, which is drained; cluster volume move data --to NODE");
+    let why = format!("volume data is on {hostname}, which is drained; to move it, run `cluster volume move data --to NODE`");
     assert_eq!(drain_progress(&bed.view(), home).cannot_move, [("db.1".to_owned(), why)]);
-    assert_eq!(places(&bed, db), BTreeMap::from([(1, home)]), "it goes on");
+    assert_eq!(places(&bed, db), BTreeMap::from([(1, home)]), "the task keeps running");
     bed.update_node(home.bits(), |spec| spec.availability = Availability::Active);
     bed.settle();
     assert_eq!(bed.wanted(db).len(), 1);
@@ -214,16 +216,16 @@ fn a_task_follows_its_volume_once_all_of_it_is_there() {
     let leave = VolumeStep::Leave(VolumeMove { id, to });
     step(&mut bed, "data", leave.clone());
     bed.settle();
-    assert_eq!(places(&bed, db), BTreeMap::new(), "it has ended, and no other begins");
+    assert_eq!(places(&bed, db), BTreeMap::new(), "the task has stopped, and no other starts");
     assert_eq!(errors(&bed, db), [format!("volume data is on its way to node-{}", to.bits())]);
-    assert_eq!(why(&bed.view(), bed.now, Subject::Service(db)).unwrap().remedies, ["the end of the move of volume data"]);
-    // Others that come meanwhile wait with it.
+    assert_eq!(why(&bed.view(), bed.now, Subject::Service(db)).unwrap().remedies, ["wait for volume data to finish moving"]);
+    // Replicas added during the move wait too.
     bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 3 });
     bed.settle();
     assert_eq!(places(&bed, db), BTreeMap::new());
     step(&mut bed, "data", VolumeStep::Stay(id));
     bed.settle();
-    assert_eq!(places(&bed, db).into_values().collect::<Vec<_>>(), [home; 3], "it is as it was");
+    assert_eq!(places(&bed, db).into_values().collect::<Vec<_>>(), [home; 3], "the tasks return to the original node");
     step(&mut bed, "data", VolumeStep::Clear(to));
     step(&mut bed, "data", leave);
     bed.settle();
@@ -247,15 +249,15 @@ fn a_task_comes_back_to_a_drained_node_when_its_volume_stays_there() {
     assert_eq!(places(&bed, db), BTreeMap::new());
     step(&mut bed, "data", VolumeStep::Stay(id));
     bed.settle();
-    assert_eq!((places(&bed, db), bed.wanted(db).len()), (BTreeMap::from([(1, home)]), before), "all is as it was");
-    // Once the node is to be empty it stays so.
+    assert_eq!((places(&bed, db), bed.wanted(db).len()), (BTreeMap::from([(1, home)]), before), "the original state is restored");
+    // After the drain deadline, the node stays empty.
     let now = bed.now;
     bed.update_node(home.bits(), |spec| spec.drain.deadline = Some(now));
     bed.settle();
     assert_eq!(places(&bed, db), BTreeMap::new());
 }
 
-/// It would be ended there whenever somebody looks at the node.
+/// The task would be stopped again each time the node is reconciled.
 #[test]
 fn a_job_does_not_come_back_to_a_drained_node() {
     let mut bed = Testbed::new(2);
@@ -289,7 +291,7 @@ fn what_would_keep_a_task_from_following_its_volume_is_known_before() {
         refusal_after_move(&view, bed.now, task, volumes, other).map(|refusal| refusal.to_string())
     };
     assert_eq!(refusal(&bed, &["data", "logs"]), None);
-    assert_eq!(refusal(&bed, &["data"]), Some(format!("lacks volume logs, which is on node-{}", home.bits())));
+    assert_eq!(refusal(&bed, &["data"]), Some(format!("does not have volume logs, which is on node-{}", home.bits())));
     bed.update_node(other.bits(), |spec| spec.availability = Availability::Drain);
     assert_eq!(refusal(&bed, &["data", "logs"]).as_deref(), Some("is drained"));
 }
@@ -321,7 +323,7 @@ fn any_deed() -> impl Strategy<Value = Deed> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
-    /// Whatever happens, data stays where it is, and its replica with it.
+    /// For any sequence of actions, a volume stays on its node, and so does its replica.
     #[test]
     fn data_never_changes_its_node(deeds in proptest::collection::vec(any_deed(), 1..60)) {
         let mut bed = Testbed::new(3);

@@ -1,4 +1,5 @@
-//! The table by example, and that it tells the truth: its first row is where the next task goes.
+//! Tests of scheduling explanations: examples, and a property test that the first row is the node
+//! that gets the next task.
 
 use cluster_types::*;
 use proptest::prelude::*;
@@ -10,7 +11,7 @@ fn table(bed: &Testbed, subject: Subject) -> Table {
     why(&bed.view(), bed.now, subject).unwrap()
 }
 
-/// A service with an edited spec, settled.
+/// Creates a service with an edited spec and lets the cluster converge.
 fn create(bed: &mut Testbed, number: u128, replicas: u64, edit: impl FnOnce(&mut ServiceSpec)) -> ServiceId {
     let mut spec = spec(&format!("s{number}"), replicas);
     edit(&mut spec);
@@ -42,30 +43,30 @@ fn each_node_says_why_not_and_what_is_missing_least() {
     let web = create(&mut bed, 2, 1, |spec| spec.task.reservation.nano_cpus = 2 * CPU);
     let table = table(&bed, Subject::Service(web));
     assert_eq!((table.waiting, table.placed, table.task.is_some()), (1, None, true));
-    assert_eq!(refusals(&table), ["node-1 is disconnected", "node-2 needs 2 CPUs, 1 free", "node-3 needs 2 CPUs, 1 free"]);
-    assert_eq!(table.remedies, ["needs 2 CPUs: 1 more would have to be free on one of: node-2, node-3"]);
+    assert_eq!(refusals(&table), ["node-1 is disconnected", "node-2 has insufficient CPU (2 requested, 1 free)", "node-3 has insufficient CPU (2 requested, 1 free)"]);
+    assert_eq!(table.remedies, ["the task needs 2 CPUs: free up 1 more on one of: node-2, node-3"]);
 }
 
 #[test]
 fn remedies_name_labels_and_what_no_node_has() {
     let mut bed = Testbed::new(2);
     let zone = create(&mut bed, 1, 1, |spec| spec.task.placement.constraints = vec!["node.labels.zone==a".parse().unwrap()]);
-    assert_eq!(table(&bed, Subject::Service(zone)).remedies, ["label zone=a on one of: node-1, node-2"]);
+    assert_eq!(table(&bed, Subject::Service(zone)).remedies, ["add the label zone=a to one of: node-1, node-2"]);
     bed.update_node(2, |node| node.availability = Availability::Drain);
     bed.settle();
-    assert_eq!(table(&bed, Subject::Service(zone)).remedies, ["label zone=a on node-1"], "node-2 would need more");
+    assert_eq!(table(&bed, Subject::Service(zone)).remedies, ["add the label zone=a to node-1"], "node-2 would need more");
     let large = create(&mut bed, 2, 1, |spec| spec.task.reservation.nano_cpus = 9 * CPU);
-    assert_eq!(table(&bed, Subject::Service(large)).remedies, ["a node with 9 CPUs"]);
+    assert_eq!(table(&bed, Subject::Service(large)).remedies, ["add a node with 9 CPUs"]);
     let port = create(&mut bed, 3, 2, |spec| spec.ports = vec![host_port(80)]);
     assert_eq!(
         table(&bed, Subject::Service(port)).remedies,
-        ["availability active on node-2", "port 80/tcp would have to be free on node-1"]
+        ["set availability to active on node-2", "free port 80/tcp on node-1"]
     );
     let both = create(&mut bed, 4, 1, |spec| {
         spec.task.reservation.memory = 9 << 30;
         spec.task.placement.constraints = vec!["node.labels.zone==a".parse().unwrap()];
     });
-    assert_eq!(table(&bed, Subject::Service(both)).remedies, ["a node with 9 GiB of memory, and label zone=a on node-1"]);
+    assert_eq!(table(&bed, Subject::Service(both)).remedies, ["add a node with 9 GiB of memory, and add the label zone=a to node-1"]);
 }
 
 #[test]
@@ -126,7 +127,7 @@ fn a_global_service_is_asked_node_by_node() {
     let agent = create(&mut bed, 1, 0, |spec| spec.mode = ServiceMode::Global);
     let table = table(&bed, Subject::Service(agent));
     assert_eq!(refusals(&table), ["node-1 HasOne", "node-2 is paused"]);
-    assert_eq!(table.remedies, ["availability active on node-2"]);
+    assert_eq!(table.remedies, ["set availability to active on node-2"]);
     assert_eq!(why(&bed.view(), bed.now, Subject::Task(TaskId::from_bits(1))), None);
 }
 

@@ -1,4 +1,4 @@
-//! Which paths get a volume, under which name, and on which node.
+//! Tests of which paths get an anonymous volume, under which name and on which node.
 
 use cluster_types::*;
 
@@ -47,7 +47,7 @@ fn mounts(bed: &Testbed, service: &str) -> Vec<String> {
     view.service_by_name(service).unwrap().spec.task.container.mounts.iter().map(describe).collect()
 }
 
-/// The node and the volumes of each replica, by slot.
+/// Returns each replica's slot, node and number of volumes.
 fn replicas(bed: &Testbed) -> Vec<(u64, Option<NodeId>, usize)> {
     let tasks = bed.wanted(bed.view().service_by_name("db").unwrap().id);
     let mut replicas: Vec<_> = tasks.iter().map(|task| (task.slot, task.node, task.volumes.len())).collect();

@@ -1,4 +1,5 @@
-//! What validation accepts, no later decider chokes on: specs at the edges of what is allowed, through whole passes, failures and updates.
+//! Property test that no step fails on a spec that validation accepts. Boundary specs go through
+//! complete passes, failures and updates.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use proptest::prelude::*;
 use crate::testbed::{Testbed, host_port, ingress_port, node_id, spec};
 use crate::{assignment, reap, validate};
 
-/// Durations from nothing to the longest that is allowed, and just beyond.
+/// Generates durations from zero to just beyond the maximum.
 fn any_duration() -> impl Strategy<Value = Duration> {
     let longest = limits::DURATION_MAX;
     prop_oneof![
@@ -21,7 +22,7 @@ fn any_duration() -> impl Strategy<Value = Duration> {
     ]
 }
 
-/// Amounts around the two ends of a range.
+/// Generates amounts around both ends of a range.
 fn around(least: u64, most: u64) -> impl Strategy<Value = u64> {
     prop_oneof![Just(0), Just(least - 1), Just(least), (least..=least * 1_000), Just(most), Just(most + 1)]
 }
@@ -104,7 +105,7 @@ fn any_spec() -> impl Strategy<Value = ServiceSpec> {
     })
 }
 
-/// Some turns of passes and agents, with jumps to the next timer where nothing moves.
+/// Runs a few rounds of passes and agents, jumping to the next timer when idle.
 fn turn(bed: &mut Testbed) {
     for _ in 0..12 {
         let plan = bed.pass();
@@ -141,7 +142,7 @@ proptest! {
         bed.remove(ObjectKey::Service(web));
         turn(&mut bed);
         let is_unheard = |task: &std::sync::Arc<Task>| task.node == Some(node_id(2)) && task.desired == DesiredState::Remove;
-        prop_assert!(bed.view().tasks().all(is_unheard), "only what may run on the node that is down: {:?}", bed.view().tasks().collect::<Vec<_>>());
+        prop_assert!(bed.view().tasks().all(is_unheard), "only tasks that may be running on the down node remain: {:?}", bed.view().tasks().collect::<Vec<_>>());
         bed.set_node(2, NodeState::Ready);
         turn(&mut bed);
         prop_assert_eq!(bed.view().task_count(), 0, "a removed service leaves tasks: {:?}", bed.view().tasks().collect::<Vec<_>>());

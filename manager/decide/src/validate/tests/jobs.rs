@@ -1,4 +1,4 @@
-//! Modes and schedules.
+//! Tests of validating modes and schedules.
 
 use cluster_types::*;
 

@@ -1,4 +1,4 @@
-//! Networks in specs, and specs among what there is.
+//! Tests of validating networks, and of validating specs against an existing cluster.
 
 use super::*;
 use crate::testbed::{self, Testbed, attachment, host_port, ingress_port};
@@ -41,7 +41,8 @@ fn the_spec_of_a_network_is_looked_at_field_by_field() {
     }
 }
 
-/// `web` publishes 80 on every host and 81 on its own; network 1 is internal.
+/// Creates a cluster in which `web` publishes port 80 in ingress mode and port 81 in host mode.
+/// Network 1 is internal.
 fn surroundings() -> Testbed {
     let mut bed = Testbed::new(1);
     let seat = ManagerSeat { raft_id: 1, address: "192.0.2.1:4740".parse().unwrap() };
@@ -66,11 +67,11 @@ fn networks_exist_and_ports_are_free() {
     };
     let cases: [(&str, &str, Edit); 8] = [
         ("task.networks[0].network", "does not exist", |spec| spec.task.networks = vec![attachment(testbed::network_id(9))]),
-        ("ports[0].published", "80/tcp is published by service web on every host", |spec| spec.ports = vec![ingress_port(80)]),
-        ("ports[0].published", "80/tcp is published by service web on every host", |spec| spec.ports = vec![host_port(80)]),
-        ("ports[0].published", "81/tcp is published by service web on the hosts", |spec| spec.ports = vec![ingress_port(81)]),
-        ("ports[0].published", "4740/tcp is where the cluster's managers answer", |spec| spec.ports = vec![host_port(4740)]),
-        ("ports[0].published", "4789/udp carries the containers' traffic", |spec| {
+        ("ports[0].published", "80/tcp is already published by service web on every host", |spec| spec.ports = vec![ingress_port(80)]),
+        ("ports[0].published", "80/tcp is already published by service web on every host", |spec| spec.ports = vec![host_port(80)]),
+        ("ports[0].published", "81/tcp is already published by service web on the hosts", |spec| spec.ports = vec![ingress_port(81)]),
+        ("ports[0].published", "4740/tcp is reserved for the cluster's managers", |spec| spec.ports = vec![host_port(4740)]),
+        ("ports[0].published", "4789/udp is reserved for overlay traffic", |spec| {
             spec.ports = vec![PublishedPort { protocol: Protocol::Udp, ..ingress_port(4789) }, ingress_port(4789)];
         }),
         ("ports[1].mode", "network inside is internal", |spec| {

@@ -1,4 +1,4 @@
-//! Preferences, affinities, platforms and generic resources.
+//! Tests of validating preferences, affinities, platforms and generic resources.
 
 use cluster_types::*;
 
