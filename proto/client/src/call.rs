@@ -1,4 +1,4 @@
-//! A call: a stream both ways with a container, wherever it runs.
+//! Bidirectional streams to a container or daemon on any node, relayed through a manager.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,51 +18,54 @@ use crate::client::Client;
 use crate::failure::{Exit, Failure};
 use crate::model::{NodeView, ServiceView};
 
-/// Messages on their way.
+/// The capacity of the queue of outgoing messages.
 const MESSAGES: usize = 4;
-/// How long a call is tried again, and how often.
+/// How long opening a stream is retried, and the interval between attempts.
 const PATIENCE: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(300);
-/// Most bytes of one of them.
+/// The maximum payload of one message.
 pub const CHUNK: usize = 64 << 10;
 
-/// See the module.
+/// A bidirectional stream to a container or a node's daemon.
 pub struct Call {
-    /// Who answers.
+    /// The task and node at the other end.
     pub reached: pb::Reached,
-    /// Whether the node or the manager is of an older version, which knows less than input and sizes.
+    /// Whether the node or the manager runs an older version that supports only input and resize
+    /// messages.
     pub is_old: bool,
-    /// What becomes of the container's side when the connection breaks.
+    /// Describes the effect of a lost connection on the remote side, for the error message.
     aftermath: &'static str,
     speaker: Speaker,
     said: Streaming<pb::FromNode>,
-    /// What it was told when it asked.
+    /// The response to a query, once it has been received.
     answer: Option<Answer>,
 }
 
-/// The way to the container. It takes input as fast as that is read there.
+/// The sending half of a [`RelayStream`]. Flow control limits input to the rate at which the
+/// container reads it.
 #[derive(Clone)]
 pub struct Speaker {
     messages: mpsc::Sender<pb::ToNode>,
-    /// One permit for each byte that may still be sent. Closed when nothing is heard any more.
+    /// One permit for each byte that may still be sent. Closed when the stream is dropped.
     room: Arc<Semaphore>,
 }
 
-/// What a container says.
+/// A message received from a container.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Heard {
-    /// On its standard output.
+    /// Data from standard output.
     Output(Bytes),
-    /// On its standard error.
+    /// Data from standard error.
     Errors(Bytes),
-    /// Nothing more is said; what is sent is still heard.
+    /// The output is closed. Input is still accepted.
     OutputEnds,
-    /// The last word: how it ended.
+    /// The exit code. This is the last message.
     Exited(u8),
 }
 
 impl Call {
-    /// Calls the container of a task, or of one task of a service. Until somebody answers nothing has begun, so a change of the leader is waited for.
+    /// Opens a stream to the container of a task, or of one task of a service. Retries during a
+    /// leader change, which is safe because nothing starts before the first response.
     pub async fn open(client: &Client, reference: &str, what: What) -> Result<Self, Failure> {
         let begun = Instant::now();
         loop {
@@ -79,12 +82,12 @@ impl Call {
         let (messages, sent) = mpsc::channel(MESSAGES);
         let speaker = Speaker { messages, room: Arc::new(Semaphore::new(0)) };
         let aftermath = match what {
-            What::Attach(_) => "the container runs on",
-            What::ExportVolume(_) => "what came is not whole",
-            What::Commit(_) => "no image has come of it",
-            What::Talk(_) => "what its daemon did for you has been ended",
-            What::ImportVolume(_) => "the volume is as it was, unless all had gone",
-            _ => "what ran there for you has been ended",
+            What::Attach(_) => "the container is still running",
+            What::ExportVolume(_) => "the export is incomplete",
+            What::Commit(_) => "no image was created",
+            What::Talk(_) => "the operation on its daemon was canceled",
+            What::ImportVolume(_) => "the volume is unchanged, unless the upload had finished",
+            _ => "the remote command was terminated",
         };
         let is_of_node = matches!(what, What::Upgrade(_) | What::ShowDisk(_) | What::Talk(_));
         let errand = pb::Errand { reference: reference.to_owned(), what: Some(what) };
@@ -97,32 +100,33 @@ impl Call {
         };
         match said.message().await? {
             Some(pb::FromNode { item: Some(Said::Reached(reached)), takes }) => {
-                // An older node or manager does not say what it takes: it gets all as it comes.
+                // An older node or manager does not advertise a window, so input is not
+                // flow-controlled.
                 speaker.add_room(if takes == 0 { usize::MAX } else { takes as usize });
                 Ok(Self { reached, is_old: takes == 0, aftermath, speaker, said, answer: None })
             }
             Some(_) | None => {
-                Err(Failure::new("E0901", "the manager says nobody's name first").fix("use a `cluster` of the daemon's version"))
+                Err(Failure::new("E0901", "unexpected first message from the manager").fix("use the same version of `cluster` as the daemon"))
             }
         }
     }
 
-    /// The way to the container, for input that comes by itself.
+    /// Returns a sender, so that input can be sent concurrently with reading.
     pub fn speaker(&self) -> Speaker {
         self.speaker.clone()
     }
 
-    /// The next thing that is heard.
+    /// Receives the next message.
     pub async fn next(&mut self) -> Result<Heard, Failure> {
         let pb::Reached { task_name, node_hostname, .. } = &self.reached;
         let aftermath = self.aftermath;
         let lost = |why: &str| {
-            let what = format!("the connection to {task_name} on {node_hostname} broke: {aftermath}");
+            let what = format!("lost the connection to {task_name} on {node_hostname}: {aftermath}");
             Failure::new("E0503", what).exit(Exit::Unavailable).cause(why)
         };
         loop {
             let message = self.said.message().await.map_err(|status| lost(status.message()))?;
-            let pb::FromNode { item, takes } = message.ok_or_else(|| lost("the node says nothing more"))?;
+            let pb::FromNode { item, takes } = message.ok_or_else(|| lost("the node closed the stream"))?;
             self.speaker.add_room(takes as usize);
             return match item {
                 Some(Said::Answer(pb::Answer { what })) => {
@@ -134,7 +138,7 @@ impl Call {
                 Some(Said::OutputEnds(pb::OutputEnds {})) => Ok(Heard::OutputEnds),
                 Some(Said::Exited(code)) => Ok(Heard::Exited(u8::try_from(code).unwrap_or(u8::MAX))),
                 Some(Said::Failed(reason)) => Err(Failure::new("E0420", reason)),
-                // A later node may say more than this program knows.
+                // A newer node may send messages that this version does not recognize.
                 Some(Said::Errand(_) | Said::Reached(_)) | None => continue,
             };
         }
@@ -142,19 +146,19 @@ impl Call {
 }
 
 impl Call {
-    /// Asks for something to know, and waits for the answer.
+    /// Sends a query and waits for its response.
     pub async fn ask(client: &Client, reference: &str, what: What) -> Result<(pb::Reached, Answer), Failure> {
         let mut call = Self::open(client, reference, what).await?;
         call.speaker.end().await;
         while !matches!(call.next().await?, Heard::Exited(_)) {}
         let answer = call.answer.take();
-        let missing = || Failure::new("E0901", format!("{} has no answer", call.reached.node_hostname));
+        let missing = || Failure::new("E0901", format!("{} sent no response", call.reached.node_hostname));
         Ok((call.reached.clone(), answer.ok_or_else(missing)?))
     }
 }
 
 impl Call {
-    /// Joins a connection of this host to it, until both directions have ended.
+    /// Copies data between a local connection and this stream until both directions are closed.
     pub async fn join(mut self, connection: impl AsyncRead + AsyncWrite + Send + 'static) -> Result<(), Failure> {
         let (mut requests, mut answers) = split(connection);
         let say = self.speaker();
@@ -183,7 +187,7 @@ impl Call {
 
 impl Drop for Call {
     fn drop(&mut self) {
-        // Whoever waits to send more waits in vain.
+        // Wake the senders that are waiting for credit, so that they fail.
         self.speaker.room.close();
     }
 }
@@ -193,20 +197,20 @@ impl Speaker {
         self.room.add_permits(bytes.min(Semaphore::MAX_PERMITS - self.room.available_permits()));
     }
 
-    /// Sends input, at most [`CHUNK`] at once. Whether somebody still takes it.
+    /// Sends input, at most [`MAX_CHUNK_BYTES`] at a time. Returns false if the stream is closed.
     pub async fn input(&self, bytes: Bytes) -> bool {
         let Ok(room) = self.room.acquire_many(u32::try_from(bytes.len()).unwrap_or(u32::MAX)).await else { return false };
         room.forget();
         self.say(Say::Input(bytes)).await
     }
 
-    /// Nothing more is sent.
+    /// Signals the end of input.
     pub async fn end(&self) {
-        // A container that is gone needs no end.
+        // The result is ignored because the container may have exited already.
         self.say(Say::InputEnds(pb::InputEnds {})).await;
     }
 
-    /// Sends something else than input. Whether somebody still takes it.
+    /// Sends a message without flow control. Returns false if the stream is closed.
     pub async fn say(&self, item: Say) -> bool {
         self.messages.send(pb::ToNode { item: Some(item) }).await.is_ok()
     }

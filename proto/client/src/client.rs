@@ -1,6 +1,8 @@
-//! The requests: pages put together, references found, deadlines kept, suggestions for names that do not exist.
+//! The cluster client: pagination, lookup by name or ID, timeouts, and suggestions for unknown
+//! names.
 //!
-//! An answer that no leader stands for may be old. Whoever only shows it is told so first; to all others it is no answer.
+//! Without a leader, a response may be stale. Commands that only display data accept it with a
+//! warning; for all other commands it is an error.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -26,33 +28,34 @@ use crate::model::{ServiceView, TaskView};
 use crate::noun::Noun;
 use crate::suggest;
 
-/// No answer may take longer; what waits for the cluster has its own deadline.
+/// The timeout of one request. Operations that wait for the cluster have their own deadline.
 const ANSWER: Duration = Duration::from_secs(20);
-/// Before a stream that broke is opened again.
+/// The delay before a broken stream is reopened.
 const PAUSE: Duration = Duration::from_millis(300);
 
-/// An open way to a cluster.
+/// An open connection to a cluster.
 #[derive(Debug, Clone)]
 pub struct Client {
     connection: Connection,
     host: Host,
     name: Option<String>,
-    /// Is told what whoever reads the answers should know first.
+    /// Receives warnings that the user should see before the output.
     warn: fn(&str),
-    /// Whether what is answered is only shown, so that it may be old.
+    /// Whether responses are only displayed, so that stale ones are acceptable.
     shows: bool,
-    /// Whether something old was shown.
+    /// Whether a stale response was accepted.
     old: Arc<AtomicBool>,
 }
 
 impl Client {
-    /// Connects.
+    /// Connects to `target`.
     pub async fn open(target: &Target, warn: fn(&str)) -> Result<Self, Failure> {
         let (host, name) = (target.host.clone(), target.name.clone());
         Ok(Self { connection: connect(target).await?, host, name, warn, shows: false, old: Arc::default() })
     }
 
-    /// What users should see before something is lost there; nothing for the daemon of this host.
+    /// Describes the target, for display before a destructive action. Returns `None` for the local
+    /// daemon.
     pub fn place(&self) -> Option<String> {
         match &self.name {
             Some(name) => Some(format!("{name} ({})", self.host)),
@@ -60,22 +63,24 @@ impl Client {
         }
     }
 
-    /// The same for a command that shows what is, and changes nothing.
+    /// Returns a client that accepts stale responses, for read-only commands.
     pub fn showing(&self) -> Self {
         Self { shows: true, ..self.clone() }
     }
 
-    /// The same for what is shown beside the answer itself: that it may be old is said, and the command has done what it should.
+    /// Returns a client for supplementary output: a stale response causes a warning but does not
+    /// affect the exit code.
     pub fn beside(&self) -> Self {
         Self { old: Arc::default(), ..self.showing() }
     }
 
-    /// The exit code of a command that did what it should.
+    /// Returns the exit code for a command that succeeded, which is nonzero if it showed stale
+    /// data.
     pub fn exit(&self) -> Exit {
         if self.old.load(Ordering::Relaxed) { Exit::Unavailable } else { Exit::Done }
     }
 
-    /// The answer to a request that changes nothing.
+    /// Awaits the response to a read-only request.
     pub async fn read<T>(&self, call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Failure> {
         let response = in_time(call).await?;
         if response.metadata().contains_key(OLD) {
@@ -84,7 +89,8 @@ impl Client {
         Ok(response.into_inner())
     }
 
-    /// Opens a stream again that broke. Who follows waits until somebody answers, and is told so; who only reads is told why he has not all.
+    /// Reopens a broken stream. With `follows`, warns once and retries while the cluster is
+    /// unavailable; otherwise returns the first error.
     pub async fn again<T, F: Future<Output = Result<T, Failure>>>(&self, follows: bool, open: impl Fn() -> F) -> Result<T, Failure> {
         let mut told = false;
         loop {
@@ -92,7 +98,7 @@ impl Client {
             match open().await {
                 Err(failure) if failure.exit == Exit::Unavailable && follows => {
                     if !std::mem::replace(&mut told, true) {
-                        (self.warn)(&format!("! {}; trying again", failure.what));
+                        (self.warn)(&format!("! {}; retrying", failure.what));
                     }
                 }
                 opened => return opened,
@@ -102,33 +108,33 @@ impl Client {
 
     fn take_old(&self) -> Result<(), Failure> {
         if !self.shows {
-            return Err(Failure::from(ApiError::no_leader("the managers have no leader just now")));
+            return Err(Failure::from(ApiError::no_leader("the cluster currently has no leader")));
         }
         if !self.old.swap(true, Ordering::Relaxed) {
-            (self.warn)("warning: the managers have no leader. This is what one of them knew last: hosts and tasks may be gone since");
+            (self.warn)("warning: the cluster has no leader. Showing one manager's last known state, which may be out of date");
         }
         Ok(())
     }
 
-    /// The cluster.
+    /// Returns a client for the cluster's control API.
     pub fn control(&self) -> ControlClient<Connection> {
         ControlClient::new(self.connection.clone())
     }
 
-    /// The images that the cluster keeps.
+    /// Returns a client for the cluster's image API.
     pub fn images(&self) -> ImagesClient<Connection> {
         ImagesClient::new(self.connection.clone())
     }
 
-    /// The daemon of this host.
+    /// Returns a client for the daemon at the other end of the connection.
     pub fn local(&self) -> Result<LocalClient<Connection>, Failure> {
         self.of_host().map(LocalClient::new)
     }
 
-    /// The daemon of a node, by way of the managers: for operators.
+    /// Connects to a node's daemon through the managers. Requires the operator role.
     ///
     /// # Errors
-    /// When there is no such node, or it cannot be reached.
+    /// Fails if the node does not exist or is unreachable.
     pub async fn daemon_of(&self, node: &str) -> Result<LocalClient<Connection>, Failure> {
         let call = Call::open(self, node, What::Talk(pb::Talk {})).await?;
         let (ours, theirs) = duplex(CHUNK);
@@ -136,7 +142,7 @@ impl Client {
         Ok(LocalClient::new(over(ours).await?))
     }
 
-    /// The same while it is locked.
+    /// Returns a client for the API that the daemon serves while it is locked.
     pub fn lock(&self) -> Result<LockClient<Connection>, Failure> {
         self.of_host().map(LockClient::new)
     }
@@ -145,24 +151,25 @@ impl Client {
         match &self.host {
             Host::Socket(_) | Host::Ssh(_) => Ok(self.connection.clone()),
             Host::Manager(address) => {
-                Err(Failure::usage(format!("this command is for the daemon of a host, not for the manager at {address}"))
-                    .fix("for this host's: --context default     for another's, through ssh: -H ssh://USER@HOST"))
+                Err(Failure::usage(format!("this command needs a connection to a host's daemon, not to the manager at {address}"))
+                    .fix("for this host: --context default     for another host, over ssh: -H ssh://USER@HOST"))
             }
         }
     }
 
-    /// A failure, and on the host of a worker where the command can be given.
+    /// If `failure` occurred because this host is a worker, rewrites it to explain where to run the
+    /// command.
     pub async fn elsewhere(&self, failure: Failure) -> Failure {
         let Some(mut local) = self.local().ok().filter(|_| failure.code.as_deref() == Some(code::NO_CLUSTER)) else { return failure };
         match answer(local.status(pb::StatusRequest {})).await {
             Ok(host) if !host.node_id.is_empty() => {
                 let managers = host.manager_addresses.join(", ");
-                let what = "this host is a worker: the managers answer for the cluster";
+                let what = "this host is a worker: only managers accept cluster commands";
                 Failure {
                     what: what.to_owned(),
                     fixes: vec![
-                        format!("give the command on the host of a manager: {managers}"),
-                        "or here with an access token from there: cluster context create --help".to_owned(),
+                        format!("run the command on a manager: {managers}"),
+                        "or run it here with an access token from a manager: cluster context create --help".to_owned(),
                     ],
                     ..failure
                 }
@@ -171,12 +178,12 @@ impl Client {
         }
     }
 
-    /// All of a kind.
+    /// Lists all resources of one kind.
     pub async fn all<N: Noun>(&self) -> Result<Vec<N>, Failure> {
         self.list("").await
     }
 
-    /// The only one that a reference means.
+    /// Returns the one resource that `reference` matches.
     pub async fn one<N: Noun>(&self, reference: &str) -> Result<N, Failure> {
         match self.list(reference).await.and_then(|found| only(N::NOUN, reference, found)) {
             Err(failure) => Err(self.suggest::<N>(reference, failure).await),
@@ -188,7 +195,7 @@ impl Client {
         pages(|page_token| N::page(self, reference.to_owned(), page_token)).await
     }
 
-    /// Adds the names that were perhaps meant to a failure that says that there is no such one.
+    /// Adds similar names as suggestions to a not-found error.
     pub async fn suggest<N: Noun>(&self, reference: &str, failure: Failure) -> Failure {
         if failure.exit != Exit::NotFound {
             return failure;
@@ -197,7 +204,7 @@ impl Client {
         suggest::name(failure, reference, names, N::FIX)
     }
 
-    /// The tasks that a request asks for, all pages.
+    /// Lists the tasks that match `request`, following pagination.
     pub async fn tasks(&self, request: pb::ListTasksRequest) -> Result<Vec<TaskView>, Failure> {
         pages(|page_token| {
             let request = pb::ListTasksRequest { page_token, ..request.clone() };
@@ -209,25 +216,27 @@ impl Client {
         .await
     }
 
-    /// All tasks of a service.
+    /// Lists all tasks of a service.
     pub async fn tasks_of(&self, service: &ServiceView) -> Result<Vec<TaskView>, Failure> {
         self.tasks(pb::ListTasksRequest { service: service.service.id.to_string(), ..Default::default() }).await
     }
 
-    /// The tasks of a service that ended already: no failures of what comes next.
+    /// Returns the IDs of a service's tasks that have already ended, so that they are not counted
+    /// as failures of the next change.
     pub async fn ended(&self, service: &ServiceView) -> Result<std::collections::BTreeSet<TaskId>, Failure> {
         let ended = |view: &TaskView| view.task.status.state > TaskState::Running;
         Ok(self.tasks_of(service).await?.iter().filter(|view| ended(view)).map(|view| view.task.id).collect())
     }
 
-    /// The id of this host's node, for marks in lists; nothing when it cannot be known.
+    /// Returns the ID of the local node, which lists mark, or an empty string if it is unknown.
     pub async fn own_node(&self) -> String {
         let Ok(mut local) = self.local() else { return String::new() };
         answer(local.status(pb::StatusRequest {})).await.map(|status| status.node_id).unwrap_or_default()
     }
 }
 
-/// All pages of a list: `page` asks for the one that a token names, and says which comes next.
+/// Collects all pages of a list. `page` fetches the page for a token and returns it with the next
+/// token.
 async fn pages<M, V, F>(page: impl Fn(String) -> F) -> Result<Vec<V>, Failure>
 where
     V: TryFrom<M, Error = FieldError>,
@@ -247,12 +256,12 @@ where
     }
 }
 
-/// The service of an answer.
+/// Converts the service in a response.
 pub fn answered(service: Option<pb::Service>) -> Result<ServiceView, Failure> {
     Ok(service.ok_or_else(|| FieldError::new("service", "is missing"))?.try_into()?)
 }
 
-/// The only one of what was found.
+/// Returns the only match, or a not-found or ambiguous-reference error.
 fn only<T>(noun: &str, reference: &str, mut found: Vec<T>) -> Result<T, Failure> {
     match (found.len(), found.pop()) {
         (1, Some(found)) => Ok(found),
@@ -261,28 +270,29 @@ fn only<T>(noun: &str, reference: &str, mut found: Vec<T>) -> Result<T, Failure>
     }
 }
 
-/// The answer to a request that changes something, or that is for the daemon of this host.
+/// Awaits the response to a mutating request or a request to the local daemon, with the request
+/// timeout.
 pub async fn answer<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Failure> {
     in_time(call).await.map(Response::into_inner)
 }
 
-/// The answer to a request that is work for a disk, such as to delete images. It takes as long as that does.
+/// Awaits the response to a disk-bound request, such as deleting images, without a timeout.
 pub async fn outcome<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Failure> {
     Ok(call.await?.into_inner())
 }
 
-/// What comes within the time that an answer may take.
+/// Awaits `call` for at most the request timeout.
 async fn in_time<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<Response<T>, Failure> {
     match tokio::time::timeout(ANSWER, call).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(status)) => Err(status.into()),
-        Err(_) => Err(Failure::new("E0504", format!("no answer within {} s", ANSWER.as_secs()))
+        Err(_) => Err(Failure::new("E0504", format!("no response within {} s", ANSWER.as_secs()))
             .exit(Exit::Timeout)
-            .fix("see how it is: cluster status")),
+            .fix("check the cluster: cluster status")),
     }
 }
 
-/// A new idempotency key.
+/// Generates an idempotency key.
 pub fn request_id() -> String {
     let id: RequestId = IdStream::new(rand::random(), rand::random()).next_id();
     id.to_string()
@@ -296,7 +306,7 @@ mod tests {
     fn one_is_found_none_and_several_are_errors() {
         assert_eq!(only("node", "n1", vec![7]), Ok(7));
         assert_eq!(only::<u8>("node", "n1", vec![]).unwrap_err().exit, Exit::NotFound);
-        assert_eq!(only("node", "n", vec![1, 2]).unwrap_err().what, "`n` means 2 nodes: give more characters of the id");
+        assert_eq!(only("node", "n", vec![1, 2]).unwrap_err().what, "`n` matches 2 nodes: use a longer id prefix");
         assert_ne!(request_id(), request_id());
     }
 }

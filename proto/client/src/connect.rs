@@ -1,6 +1,8 @@
-//! Where requests go: the socket of a daemon, here or through ssh, or a manager's port with a certificate or an access token.
+//! Connects to a daemon's socket, locally or over ssh, or to a manager's port with a certificate or
+//! an access token.
 //!
-//! It connects before the first request, so that an unreachable daemon is told apart from a daemon that answers with an error.
+//! The connection is made before the first request, so that an unreachable daemon can be
+//! distinguished from one that returns an error.
 
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -21,10 +23,10 @@ use tonic::transport::{Channel, Endpoint};
 use crate::failure::{Exit, Failure};
 use crate::ssh::{self, Destination};
 
-/// How long the daemon or manager may take to accept.
+/// The timeout for connecting to a daemon or manager.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A place to send requests to.
+/// An address to send requests to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Host {
     /// The unix socket of a daemon.
@@ -43,17 +45,17 @@ impl FromStr for Host {
             return if path.starts_with('/') { Ok(Self::Socket(path.into())) } else { Err(format!("`{path}` is not an absolute path")) };
         }
         if let Some(to) = text.strip_prefix("ssh://") {
-            return Destination::parse(to).map(Self::Ssh).ok_or_else(|| format!("`{text}` is not ssh://USER@HOST"));
+            return Destination::parse(to).map(Self::Ssh).ok_or_else(|| format!("invalid address `{text}`: expected ssh://USER@HOST"));
         }
         let address = text.strip_prefix("tcp://").or_else(|| text.strip_prefix("https://")).unwrap_or(text).trim_end_matches('/');
         if address.contains("://") {
-            return Err(format!("`{text}`: use unix:///PATH, ssh://USER@HOST or HOST:PORT"));
+            return Err(format!("unsupported scheme in `{text}`: use unix:///PATH, ssh://USER@HOST or HOST:PORT"));
         }
-        manager(address).map(Self::Manager).ok_or_else(|| format!("`{text}` is neither unix:///PATH, ssh://USER@HOST nor HOST:PORT"))
+        manager(address).map(Self::Manager).ok_or_else(|| format!("invalid address `{text}`: expected unix:///PATH, ssh://USER@HOST or HOST:PORT"))
     }
 }
 
-/// `HOST:PORT` with the default port where none is given.
+/// Normalizes an address to `HOST:PORT`, adding the default port if needed.
 fn manager(address: &str) -> Option<String> {
     if let Ok(address) = address.parse::<std::net::Ipv6Addr>() {
         return Some(format!("[{address}]:{DEFAULT_PORT}"));
@@ -82,7 +84,7 @@ impl Default for Host {
     }
 }
 
-/// What each request says of who asks: a header that the guard of a manager reads.
+/// An interceptor that adds the header by which a manager identifies the caller.
 #[derive(Debug, Clone, Default)]
 pub struct Badge(Option<(&'static str, AsciiMetadataValue)>);
 
@@ -105,30 +107,30 @@ impl Interceptor for Badge {
     }
 }
 
-/// An open way to a daemon or manager.
+/// An open connection to a daemon or manager.
 pub type Connection = InterceptedService<Channel, Badge>;
 
-/// What is shown at a manager's port.
+/// How the client authenticates at a manager's port.
 #[derive(Clone)]
 pub enum Proof {
-    /// A manager's certificate: whoever can read its key is the cluster's operator.
+    /// A manager's certificate. Anyone who can read its private key acts as the cluster's operator.
     Certificate(Credentials),
-    /// An access token, for people and programs elsewhere.
+    /// An access token, for users and programs outside the cluster.
     Token(AccessToken),
 }
 
-/// A place, and what is shown there.
+/// An address and the credentials for it.
 #[derive(Clone)]
 pub struct Target {
-    /// The place.
+    /// The address.
     pub host: Host,
-    /// A port asks for it, a socket does not.
+    /// The credentials. Required for a manager's port, unused for a socket.
     pub proof: Option<Proof>,
-    /// The name that the user knows the place by.
+    /// The name under which the user knows the target, such as a context name.
     pub name: Option<String>,
 }
 
-/// Connects.
+/// Connects to `target`.
 pub(crate) async fn connect(target: &Target) -> Result<Connection, Failure> {
     let (channel, badge) = match (&target.host, &target.proof) {
         (Host::Socket(path), _) => (socket(path).await?, Badge::default()),
@@ -140,19 +142,19 @@ pub(crate) async fn connect(target: &Target) -> Result<Connection, Failure> {
             (pinned(address, token).await?, Badge::new(caller::TOKEN, &token.to_string()))
         }
         (Host::Manager(address), None) => {
-            return Err(Failure::new("E0107", format!("the manager {address} wants a certificate or an access token")).exit(Exit::Denied));
+            return Err(Failure::new("E0107", format!("the manager {address} requires a certificate or an access token")).exit(Exit::Denied));
         }
     };
     Ok(InterceptedService::new(channel, badge))
 }
 
-/// Speaks over a connection that is there. When it ends, that is the end.
+/// Creates a connection over an existing stream. It cannot reconnect once the stream is closed.
 pub(crate) async fn over(stream: DuplexStream) -> Result<Connection, Failure> {
     let mut stream = Some(TokioIo::new(stream));
     let dial =
-        tower::service_fn(move |_| std::future::ready(stream.take().ok_or_else(|| std::io::Error::other("the connection has ended"))));
+        tower::service_fn(move |_| std::future::ready(stream.take().ok_or_else(|| std::io::Error::other("the connection is closed"))));
     let channel = flow::wide(Endpoint::from_static("http://cluster")).connect_with_connector(dial).await;
-    let channel = channel.map_err(|error| Failure::new("E0101", format!("its daemon does not answer: {error}")).exit(Exit::Unavailable))?;
+    let channel = channel.map_err(|error| Failure::new("E0101", format!("cannot connect to the node's daemon: {error}")).exit(Exit::Unavailable))?;
     Ok(InterceptedService::new(channel, Badge::default()))
 }
 
@@ -160,26 +162,26 @@ async fn socket(path: &Path) -> Result<Channel, Failure> {
     let tried = tokio::time::timeout(CONNECT_TIMEOUT, UnixStream::connect(path)).await;
     tried.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into())).map_err(|error| no_daemon(path, &error))?;
     let endpoint = Endpoint::from_shared(format!("unix://{}", path.display()));
-    let endpoint = endpoint.map_err(|_| Failure::usage(format!("{} cannot be a socket's path", path.display())))?;
+    let endpoint = endpoint.map_err(|_| Failure::usage(format!("{} is not a valid socket path", path.display())))?;
     Ok(flow::wide(endpoint).connect_lazy())
 }
 
-/// Why a socket does not answer.
+/// Explains an error from connecting to the daemon's socket.
 pub fn no_daemon(path: &Path, error: &std::io::Error) -> Failure {
-    let failure = Failure::new("E0101", format!("no daemon answers at {}", path.display())).exit(Exit::Unavailable);
+    let failure = Failure::new("E0101", format!("cannot connect to the daemon at {}", path.display())).exit(Exit::Unavailable);
     match error.kind() {
-        std::io::ErrorKind::PermissionDenied => Failure::new("E0410", format!("you may not use {}", path.display()))
+        std::io::ErrorKind::PermissionDenied => Failure::new("E0410", format!("permission denied for {}", path.display()))
             .exit(Exit::Denied)
-            .cause("the socket is for root and the group `cluster`")
+            .cause("only root and members of the group `cluster` can use the socket")
             .fix("run it with sudo, or join the group: sudo usermod -aG cluster $USER (then log in again)"),
         std::io::ErrorKind::NotFound => failure
-            .cause("there is no such socket: the daemon does not run, or listens elsewhere")
+            .cause("the socket does not exist: the daemon is not running, or listens on another path")
             .fix("start it: sudo systemctl start cluster     or: sudo cluster daemon")
-            .fix("or say where the cluster is: -H ssh://USER@HOST, or for good: cluster context create --help"),
+            .fix("or connect to a remote cluster: -H ssh://USER@HOST     to save the address: cluster context create --help"),
         std::io::ErrorKind::ConnectionRefused => failure
-            .cause("the socket is there but nobody listens: the daemon has stopped")
-            .fix("start it: sudo systemctl start cluster     or see why: journalctl -u cluster"),
-        _ => failure.cause(error.to_string()).fix("see how it is: systemctl status cluster"),
+            .cause("the socket exists but refuses connections: the daemon has stopped")
+            .fix("start it: sudo systemctl start cluster     or check its log: journalctl -u cluster"),
+        _ => failure.cause(error.to_string()).fix("check the daemon: systemctl status cluster"),
     }
 }
 
@@ -188,17 +190,18 @@ async fn port(address: &str, credentials: &Credentials) -> Result<Channel, Failu
     tls::connect(address, credentials).map_err(|error| Failure::new("E0107", error.to_string()).exit(Exit::Denied))
 }
 
-/// The first answer tells whether it is the cluster of the token. Until then the token is not said.
+/// Connects and verifies, with a first request, that the manager belongs to the cluster that issued
+/// the token. That request does not carry the token.
 async fn pinned(address: &str, token: &AccessToken) -> Result<Channel, Failure> {
     let channel = tls::connect_pinned(address, token.ca_digest).map_err(|error| Failure::usage(error.to_string()))?;
     match in_time(address, CaClient::new(channel.clone()).get_root(pb::GetRootRequest {})).await? {
         Ok(_) => Ok(channel),
         Err(status) => match status::cause(&status) {
             cause if cause.contains("UnknownIssuer") => {
-                Err(Failure::new(code::TOKEN, format!("the manager {address} belongs to another cluster than the access token"))
+                Err(Failure::new(code::TOKEN, format!("the manager {address} does not belong to the cluster that issued the access token"))
                     .exit(Exit::Denied)
-                    .cause("the token was not shown there")
-                    .fix("check the address, or get a token on a manager's host: cluster token create NAME"))
+                    .cause("the token was not sent")
+                    .fix("check the address, or create a token on a manager: cluster token create NAME"))
             }
             cause => Err(unreachable(address, cause)),
         },
@@ -206,12 +209,12 @@ async fn pinned(address: &str, token: &AccessToken) -> Result<Channel, Failure> 
 }
 
 async fn in_time<T>(address: &str, answer: impl Future<Output = T>) -> Result<T, Failure> {
-    let silence = |_| unreachable(address, format!("no answer within {} s", CONNECT_TIMEOUT.as_secs()));
+    let silence = |_| unreachable(address, format!("no response within {} s", CONNECT_TIMEOUT.as_secs()));
     tokio::time::timeout(CONNECT_TIMEOUT, answer).await.map_err(silence)
 }
 
 fn unreachable(address: &str, cause: impl Into<String>) -> Failure {
-    Failure::new(code::MANAGER_UNREACHABLE, format!("the manager {address} does not answer"))
+    Failure::new(code::MANAGER_UNREACHABLE, format!("cannot connect to the manager {address}"))
         .exit(Exit::Unavailable)
         .cause(cause)
         .fix("check the address and the port, or use another manager: -H HOST:PORT")

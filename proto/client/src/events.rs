@@ -1,4 +1,5 @@
-//! The events of a cluster as one stream, which goes on where it was when it breaks, as when the leader changes.
+//! The cluster's event stream. It resumes from its cursor after a disconnect, such as a leader
+//! change.
 
 use cluster_api::pb;
 use cluster_api::pb::events_request::Since;
@@ -11,26 +12,27 @@ use crate::failure::Failure;
 /// An open stream of events.
 pub struct Events {
     client: Client,
-    /// Asks for what was not told yet.
+    /// The request that resumes the stream after the last event received.
     rest: pb::EventsRequest,
     stream: Streaming<pb::EventsResponse>,
 }
 
 impl Events {
-    /// Opens it.
+    /// Opens the stream.
     ///
     /// # Errors
-    /// When nobody answers, or the request is refused.
+    /// Fails if the cluster is unreachable or rejects the request.
     pub async fn open(client: &Client, request: pb::EventsRequest) -> Result<Self, Failure> {
         let stream = client.read(client.control().events(request.clone())).await?;
         Ok(Self { client: client.clone(), rest: request, stream })
     }
 
-    /// The next events, in their order; none when the time to end has come. What is no longer kept is an event too: nobody may take the others for
-    /// all that happened.
+    /// Returns the next events in order, or `None` when the end time is reached. If events are no
+    /// longer retained, a marker event reports the gap, so that the history is not mistaken for
+    /// complete.
     ///
     /// # Errors
-    /// When the stream broke, and cannot be opened again.
+    /// Fails if the stream breaks and cannot be reopened.
     pub async fn next(&mut self) -> Result<Option<Vec<pb::Event>>, Failure> {
         loop {
             match self.stream.message().await {
@@ -55,24 +57,24 @@ fn missed(until_ms: u64) -> pb::Event {
         at_ms: until_ms,
         r#type,
         action,
-        words: "missed: those before this time are no longer kept".to_owned(),
+        words: "missed: earlier events are no longer retained".to_owned(),
         ..Default::default()
     }
 }
 
-/// `4711-2`: how an event is named, to go on after it.
+/// Formats an event cursor, such as `4711-2`.
 fn print_place(place: &pb::EventPlace) -> String {
     format!("{}-{}", place.index, place.event)
 }
 
-/// Reads the index of an event.
+/// Parses an event cursor, such as `4711-2`.
 #[must_use]
 pub fn read_place(text: &str) -> Option<pb::EventPlace> {
     let (index, event) = text.split_once('-')?;
     Some(pb::EventPlace { index: index.parse().ok()?, event: event.parse().ok()? })
 }
 
-/// An event as docker's API has it, with its place and its words beside.
+/// Renders an event in the Docker API's format, with the extra keys `Index` and `Message`.
 #[must_use]
 pub fn event_json(event: &pb::Event) -> Value {
     let name = [("name".to_owned(), &event.name)].into_iter().filter(|(_, name)| !name.is_empty());

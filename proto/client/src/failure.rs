@@ -1,4 +1,4 @@
-//! How a request fails: a stable code, what happened, why, what to do next, and the exit code.
+//! Structured errors: a stable error code, a message, causes, suggested fixes and an exit code.
 
 use std::fmt;
 
@@ -8,36 +8,36 @@ use cluster_api::status::{ApiError, Kind, code};
 /// The exit codes of `cluster`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {
-    /// Nothing went wrong.
+    /// Success.
     Done,
     /// Any other error.
     Error,
-    /// The command line cannot be understood.
+    /// The command line is invalid.
     Usage,
-    /// What was named does not exist.
+    /// The named resource does not exist.
     NotFound,
-    /// Not allowed.
+    /// Permission was denied.
     Denied,
-    /// Somebody else was faster, or has the name.
+    /// A concurrent change won, or the name is already in use.
     Conflict,
-    /// Not converged: no node can take the tasks.
+    /// The service did not converge because its tasks cannot be scheduled.
     Placement,
-    /// Not converged: the tasks fail.
+    /// The service did not converge because its tasks fail.
     Tasks,
-    /// The change was taken back.
+    /// The change was rolled back.
     RolledBack,
     /// The deadline passed.
     Timeout,
-    /// No leader or no daemon: a retry may help.
+    /// There is no leader or no daemon. A retry may succeed.
     Unavailable,
-    /// Ctrl-C: only the watching ended.
+    /// Interrupted by Ctrl-C. The operation itself continues.
     Interrupted,
-    /// That of a program in a container.
+    /// The exit code of a process in a container.
     Program(u8),
 }
 
 impl Exit {
-    /// What the shell sees.
+    /// Returns the numeric exit code.
     pub fn code(self) -> u8 {
         match self {
             Self::Done => 0,
@@ -57,68 +57,69 @@ impl Exit {
     }
 }
 
-/// Why something failed.
+/// A cause of a failure.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cause {
-    /// In words.
+    /// A free-form message.
     Words(String),
-    /// A field of a spec is refused, for a reason. Each front end has its own name for it.
+    /// A field of a spec is invalid. Each front end translates the field path into its own terms.
     Field(FieldError),
 }
 
-/// Why a request failed, in the parts that people are shown.
+/// A failed request, in the parts that are shown to the user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
-    /// What kind of failure it is, as a shell sees it.
+    /// The exit code.
     pub exit: Exit,
-    /// `E0501`; none for errors of usage.
+    /// The error code, such as `E0501`. Usage errors have none.
     pub code: Option<Box<str>>,
-    /// What happened.
+    /// The main error message.
     pub what: String,
-    /// Why.
+    /// The causes.
     pub causes: Vec<Cause>,
-    /// What to do next.
+    /// Suggested next steps.
     pub fixes: Vec<String>,
-    /// A last line, such as that nothing was changed.
+    /// A closing line, such as "Nothing was changed."
     pub note: Option<String>,
 }
 
 impl Failure {
-    /// An error with a code.
+    /// Creates an error with a code.
     pub fn new(code: &str, what: impl Into<String>) -> Self {
         let code = Some(code.into());
         Self { exit: Exit::Error, code, what: what.into(), causes: Vec::new(), fixes: Vec::new(), note: None }
     }
 
-    /// The command line cannot be understood.
+    /// Creates a usage error.
     pub fn usage(what: impl Into<String>) -> Self {
         Self { exit: Exit::Usage, code: None, what: what.into(), causes: Vec::new(), fixes: Vec::new(), note: None }
     }
 
-    /// A program in a container ended with this code, and has said why itself.
+    /// Passes on the exit code of a process in a container. There is no message, because the
+    /// process printed its own.
     pub fn of_program(code: u8) -> Self {
         Self::usage(String::new()).exit(Exit::Program(code))
     }
 
-    /// The same with another exit code.
+    /// Sets the exit code.
     pub fn exit(mut self, exit: Exit) -> Self {
         self.exit = exit;
         self
     }
 
-    /// The same with a cause.
+    /// Adds a cause.
     pub fn cause(mut self, cause: impl Into<String>) -> Self {
         self.causes.push(Cause::Words(cause.into()));
         self
     }
 
-    /// The same with something to do next.
+    /// Adds a suggested next step.
     pub fn fix(mut self, fix: impl Into<String>) -> Self {
         self.fixes.push(fix.into());
         self
     }
 
-    /// The same with a last line.
+    /// Sets the closing line.
     pub fn note(mut self, note: impl Into<String>) -> Self {
         self.note = Some(note.into());
         self
@@ -151,7 +152,7 @@ impl From<tonic::Status> for Failure {
 
 impl From<FieldError> for Failure {
     fn from(error: FieldError) -> Self {
-        Self::new("E0901", "the answer cannot be read").cause(error.to_string()).fix("use a `cluster` of the daemon's version")
+        Self::new("E0901", "cannot decode the response").cause(error.to_string()).fix("use the same version of `cluster` as the daemon")
     }
 }
 
@@ -172,16 +173,17 @@ fn exit_of(kind: Kind) -> Exit {
     }
 }
 
-/// What to do next where the server did not say.
+/// Returns the suggested fix for an error code, used when the server sent no hint.
 fn usual_fix(code: &str) -> Option<String> {
     let fix = match code {
-        code::NO_CLUSTER => "make a cluster: cluster init     or join one: cluster join --token TOKEN HOST:4740",
+        code::NO_CLUSTER => "create a cluster: cluster init     or join one: cluster join --token TOKEN HOST:4740",
         code::TOKEN => "get a token on a manager: cluster join-token worker",
-        code::CLOCK => "set the clock (timedatectl set-ntp true), then repeat the command",
+        code::CLOCK => "synchronize the clock (timedatectl set-ntp true), then run the command again",
         code::NO_LEADER => {
-            "bring back enough managers for a majority; running tasks keep running. If they are lost for good: cluster recover"
+            "bring a majority of the managers back online; running tasks are not \
+             affected. If the managers are permanently lost: cluster recover"
         }
-        code::DISK_FULL => "free space; the manager goes on by itself",
+        code::DISK_FULL => "free up disk space; the manager then resumes automatically",
         _ => return None,
     };
     Some(fix.to_owned())

@@ -1,4 +1,5 @@
-//! `inspect`: whole objects as JSON in the shape that users of docker know; what docker has no field for is left out or stands beside it.
+//! Renders resources as JSON for `inspect`, in Docker's format. Data for which Docker has no field
+//! is omitted or gets an extra key.
 
 mod generic;
 mod network;
@@ -14,7 +15,7 @@ pub use network::{DRIVER as NETWORK_DRIVER, SCOPE as NETWORK_SCOPE};
 pub use service::scaling;
 pub use spec::{node_loss, service as spec_json};
 
-/// What every object begins with.
+/// Returns the fields that all objects share.
 fn head(id: &str, meta: &Meta) -> Map<String, Value> {
     let mut object = Map::new();
     object.insert("ID".to_owned(), json!(id));
@@ -24,7 +25,7 @@ fn head(id: &str, meta: &Meta) -> Map<String, Value> {
     object
 }
 
-/// Sets a field unless its value says nothing: docker leaves such fields out.
+/// Inserts a field unless its value is null, zero or empty, because Docker omits such fields.
 fn put(object: &mut Map<String, Value>, key: &str, value: Value) {
     let empty = match &value {
         Value::Null => true,
@@ -39,12 +40,12 @@ fn put(object: &mut Map<String, Value>, key: &str, value: Value) {
     }
 }
 
-/// Nanoseconds, as docker writes durations.
+/// Converts a duration to nanoseconds, Docker's unit for durations.
 fn nanoseconds(duration: std::time::Duration) -> Value {
     json!(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX))
 }
 
-/// `2026-11-23T17:00:00.123Z`; the epoch for moments beyond what dates can say.
+/// Formats a time as `2026-11-23T17:00:00.123Z`. Out-of-range times are shown as the epoch.
 pub fn rfc3339(at: Timestamp) -> String {
     let moment = i64::try_from(at.0).ok().and_then(|at| jiff::Timestamp::from_millisecond(at).ok());
     moment.unwrap_or_default().to_string()

@@ -1,7 +1,9 @@
-//! What every front end of a cluster shares: the way to a daemon or manager, requests, failures as data, docker's JSON and docker's syntaxes.
+//! The client library shared by all front ends: connections to a daemon or manager, requests,
+//! structured errors, Docker-compatible JSON, and parsers for Docker's flag syntaxes.
 //!
-//! It reads no command line and prints nothing; words and colours for a terminal are the `cluster` command's. A [`Client`] asks, a [`Call`] is
-//! a stream with a container, and each of the views writes itself as docker would (`inspect`).
+//! This crate does not parse command lines or print anything; terminal output belongs to the
+//! `cluster` command. [`Client`] sends requests, [`RelayStream`] is a bidirectional stream to a
+//! container, and each view type renders itself as Docker's JSON (`inspect`).
 
 mod call;
 mod client;

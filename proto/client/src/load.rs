@@ -1,4 +1,5 @@
-//! What nodes, services and tasks use: asked of all nodes at once, twice, since what was used between two readings makes a share.
+//! Resource usage of nodes, services and tasks. All nodes are sampled at once, and rates are
+//! computed from two consecutive samples.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,32 +9,33 @@ use cluster_api::pb;
 use crate::route::{Readings, RouteKey, RouteLoad};
 use crate::{Client, Failure};
 
-/// Between the first two readings: long enough for a share of a processor, short enough not to be waited for.
+/// The interval between the first two samples: long enough to measure CPU usage, short enough not
+/// to be noticed.
 const FIRST: Duration = Duration::from_millis(100);
 
-/// What something uses. Rates are for a second; none when there is only one reading of it.
+/// Resource usage. Rates are per second, and `None` if there is only one sample.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Load {
-    /// Processors: 1.5 is one and a half.
+    /// CPUs in use: 1.5 means one and a half CPUs.
     pub cpus: Option<f64>,
-    /// Bytes that came over the network.
+    /// Bytes received over the network.
     pub received: Option<f64>,
-    /// Bytes that went over the network.
+    /// Bytes sent over the network.
     pub sent: Option<f64>,
-    /// Bytes read from disks.
+    /// Bytes read from disk.
     pub read: Option<f64>,
-    /// Bytes written to disks.
+    /// Bytes written to disk.
     pub written: Option<f64>,
-    /// The last reading.
+    /// The latest counters.
     pub now: pb::Counters,
 }
 
 impl Load {
-    /// What was used between two readings of the same thing.
+    /// Computes the usage between two samples of the same counters.
     pub fn between(before: Option<&pb::Counters>, now: &pb::Counters) -> Self {
         let Some(before) = before.filter(|before| before.at_ns < now.at_ns) else { return Self { now: *now, ..Self::default() } };
         let passed = (now.at_ns - before.at_ns) as f64;
-        // A counter that is smaller than before began anew.
+        // A counter that decreased was reset, so it has no rate.
         let rate = |counter: fn(&pb::Counters) -> u64| Some(counter(now).checked_sub(counter(before))? as f64 / passed);
         let per_second = |counter| rate(counter).map(|rate| rate * 1e9);
         Self {
@@ -46,7 +48,7 @@ impl Load {
         }
     }
 
-    /// Of both together.
+    /// Returns the sum of two usages.
     pub fn and(self, other: Self) -> Self {
         let sum = |one: Option<f64>, other: Option<f64>| one.zip(other).map(|(one, other)| one + other).or(one).or(other);
         let (now, more) = (self.now, other.now);
@@ -70,43 +72,43 @@ impl Load {
     }
 }
 
-/// A task with what it uses.
+/// A task and its resource usage.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TaskLoad {
-    /// Its names and limits.
+    /// The task's names and limits.
     pub usage: pb::TaskUsage,
-    /// Its node.
+    /// The hostname of the task's node.
     pub node_hostname: String,
-    /// Bytes of memory of its node.
+    /// The node's total memory in bytes.
     pub node_memory: u64,
-    /// What it uses.
+    /// The task's resource usage.
     pub load: Load,
 }
 
-/// What all that was asked for uses.
+/// One sample of everything that was requested.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Picture {
-    /// The nodes that answered.
+    /// The nodes that responded.
     pub nodes: Vec<(pb::UsageResponse, Load)>,
-    /// The tasks that were asked for.
+    /// The requested tasks.
     pub tasks: Vec<TaskLoad>,
-    /// The requests of routes, when these were asked for.
+    /// The traffic of each route, if requested.
     pub routes: BTreeMap<RouteKey, RouteLoad>,
-    /// What is to be said of the others.
+    /// Warnings about nodes that did not respond.
     pub warnings: Vec<String>,
 }
 
-/// Somebody who looks, once or again and again.
+/// Samples usage, once or repeatedly.
 pub struct Look<'a> {
     client: &'a Client,
     request: pb::UsageRequest,
-    /// The last reading, by node and task.
+    /// The previous counters, by node or task ID.
     before: BTreeMap<String, pb::Counters>,
     routes: Readings,
 }
 
 impl<'a> Look<'a> {
-    /// Takes a first reading, and waits a moment.
+    /// Takes a first sample and waits briefly, so that the next sample has rates.
     pub async fn begin(client: &'a Client, request: pb::UsageRequest) -> Result<Self, Failure> {
         let mut look = Self { client, request, before: BTreeMap::new(), routes: Readings::default() };
         look.next().await?;
@@ -114,23 +116,24 @@ impl<'a> Look<'a> {
         Ok(look)
     }
 
-    /// One reading of what routers have counted for these services, or for all. Without a leader it has only a warning.
+    /// Samples the routers' request counters for `services`, or for all services if it is empty. On
+    /// failure, such as without a leader, the sample holds only a warning.
     pub async fn at_routes(client: &'a Client, services: Vec<String>) -> Picture {
         let request = pb::UsageRequest { routes: true, references: services, ..pb::UsageRequest::default() };
         let read = Self { client, request, before: BTreeMap::new(), routes: Readings::default() }.next().await;
         read.unwrap_or_else(|failure| Picture {
-            warnings: vec![format!("requests are not counted: {}", failure.what)],
+            warnings: vec![format!("request counts are unavailable: {}", failure.what)],
             ..Picture::default()
         })
     }
 
-    /// What is used since the last look.
+    /// Returns the usage since the previous sample.
     pub async fn next(&mut self) -> Result<Picture, Failure> {
         let mut answers = self.client.control().usage(self.request.clone()).await?.into_inner();
         let (mut picture, mut read) = (Picture::default(), BTreeMap::new());
         while let Some(mut answer) = answers.message().await? {
             if !answer.silent.is_empty() {
-                picture.warnings.push(format!("{} {}: what is there is left out", answer.node_hostname, answer.silent));
+                picture.warnings.push(format!("{} {}: its usage is not included", answer.node_hostname, answer.silent));
                 continue;
             }
             self.routes.add(&answer, &mut picture.routes);
@@ -164,7 +167,7 @@ mod tests {
         let now = pb::Counters { at_ns: 1_500_000_000, cpu_ns: 250_000_500, received: 1_100, written: 8, memory: 7, ..Default::default() };
         let load = Load::between(Some(&before), &now);
         assert_eq!((load.cpus, load.received, load.now.memory), (Some(0.5), Some(2_000.0), 7));
-        assert_eq!(load.written, None, "it began anew");
+        assert_eq!(load.written, None, "the counter was reset");
         assert_eq!(Load::between(None, &now).cpus, None);
         assert_eq!(Load::between(Some(&now), &now).cpus, None, "no time has passed");
         let both = load.and(load).and(Load::between(None, &now));

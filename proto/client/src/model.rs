@@ -1,4 +1,5 @@
-//! Objects as a manager answers them: the domain object and what the leader filled in beside it.
+//! Views of cluster objects as a manager returns them: the stored object plus the data that the
+//! leader derives for it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,43 +10,44 @@ use cluster_types::{Named, Network, Node, Permit, PublishMode, PublishedPort, Se
 /// A node.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NodeView {
-    /// As the state has it.
+    /// The stored node.
     pub node: Node,
-    /// Whether it leads.
+    /// Whether the node is the leader.
     pub leader: bool,
-    /// Whether its manager seat answers.
+    /// Whether the node is a reachable manager.
     pub reachable: bool,
-    /// Whether it is the host that was asked.
+    /// Whether the node is the host that the client is connected to.
     pub is_self: bool,
 }
 
-/// A service with how many of its tasks run.
+/// A service and its task counts.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ServiceView {
-    /// As the state has it.
+    /// The stored service.
     pub service: Service,
-    /// Tasks that run.
+    /// The number of running tasks.
     pub running: u64,
-    /// Tasks that should run, as the leader counts them.
+    /// The desired number of tasks, as counted by the leader.
     pub wanted: u64,
-    /// How many tasks of what its update brings serve.
+    /// The number of updated tasks that are serving.
     pub updated: u64,
-    /// Of a job: how many tasks of its last run completed, and how many are to.
+    /// For a job: the completed and the required number of tasks of its last run.
     pub completions: (u64, u64),
-    /// The images of its revisions.
+    /// The image of each revision.
     pub images: BTreeMap<Version, String>,
-    /// Ingress ports that are not open on some host, and nodes of its tasks whose network fails, in words.
+    /// Warnings about ingress ports that are not open on some host, and about network failures on
+    /// the nodes of its tasks.
     pub conflicts: Vec<String>,
 }
 
-/// A task with the names around it.
+/// A task with the names of its service and node.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TaskView {
-    /// As the state has it.
+    /// The stored task.
     pub task: Task,
-    /// Its service's name.
+    /// The service's name.
     pub service_name: String,
-    /// Its node's name; empty while it has none.
+    /// The node's hostname, or empty if the task is not assigned yet.
     pub node_hostname: String,
     /// The image of its template.
     pub image: String,
@@ -53,40 +55,40 @@ pub struct TaskView {
     pub ports: Vec<PublishedPort>,
 }
 
-/// A network with what is used of it.
+/// A network and its address usage.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NetworkView {
-    /// As the state has it.
+    /// The stored network.
     pub network: Network,
-    /// Addresses that are given.
+    /// The number of allocated addresses.
     pub used: u64,
-    /// Addresses that may still be.
+    /// The number of free addresses.
     pub free: u64,
-    /// Names of the services that take part in it.
+    /// The names of the attached services.
     pub services: Vec<String>,
-    /// In the order of their numbers.
+    /// The address blocks, ordered by block number.
     pub blocks: Vec<BlockView>,
 }
 
-/// An access token, but for its text.
+/// An access token, without its secret.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TokenView {
-    /// Its id and name.
+    /// The ID and name.
     pub named: Named,
-    /// What it is good for, and until when.
+    /// The token's role and expiry.
     pub permit: Permit,
 }
 
-/// A block of a network with what is used of it.
+/// An address block of a network and its usage.
 #[derive(Debug, Clone, PartialEq)]
 pub struct BlockView {
-    /// Its addresses.
+    /// The block's subnet.
     pub subnet: String,
-    /// Id of the node that it belongs to; empty for addresses of services.
+    /// The ID of the owning node, or empty for a block of service VIPs.
     pub node: String,
-    /// That node's name.
+    /// The hostname of the owning node.
     pub node_hostname: String,
-    /// Addresses that are given.
+    /// The number of allocated addresses.
     pub used: u64,
 }
 
@@ -135,7 +137,7 @@ impl TryFrom<pb::Named> for TokenView {
 
     fn try_from(named: pb::Named) -> Result<Self, FieldError> {
         let named = Named::try_from(named)?;
-        let permit = named.content.permit().cloned().ok_or_else(|| FieldError::new("content", "is no access token"))?;
+        let permit = named.content.permit().cloned().ok_or_else(|| FieldError::new("content", "is not an access token"))?;
         Ok(Self { named, permit })
     }
 }
@@ -152,12 +154,12 @@ impl TryFrom<pb::Task> for TaskView {
 }
 
 impl NodeView {
-    /// Its host's name.
+    /// Returns the node's hostname.
     pub fn name(&self) -> &str {
         &self.node.description.hostname
     }
 
-    /// `Leader`, `Reachable`, `Unreachable`, or nothing for a worker.
+    /// Returns `Leader`, `Reachable` or `Unreachable`, or an empty string for a worker.
     pub fn manager_status(&self) -> &'static str {
         match (&self.node.manager, self.leader, self.reachable) {
             (None, ..) => "",
@@ -169,7 +171,8 @@ impl NodeView {
 }
 
 impl ServiceView {
-    /// How many tasks should run: the spec's number, or for a global service the leader's count.
+    /// Returns the desired number of tasks: the spec's replica count, or the leader's count for
+    /// global services and jobs.
     pub fn goal(&self) -> u64 {
         match self.service.spec.mode {
             ServiceMode::Replicated { replicas } => replicas,
@@ -177,28 +180,30 @@ impl ServiceView {
         }
     }
 
-    /// Its name.
+    /// Returns the service's name.
     pub fn name(&self) -> &str {
         &self.service.spec.name
     }
 
-    /// What is not as its spec wants it, though its tasks run: addresses and ports that it did not get, and hosts where a port is not open.
+    /// Returns problems that do not stop tasks from running: addresses or ports that could not be
+    /// allocated, and hosts on which a port is not open.
     pub fn troubles(&self) -> impl Iterator<Item = &str> {
         self.service.endpoint.error.iter().chain(&self.conflicts).map(String::as_str)
     }
 
-    /// Whether it has tasks on a node whose network fails.
+    /// Returns whether the service has tasks on a node with a network failure.
     pub fn has_failing_node(&self) -> bool {
         self.conflicts.iter().any(|warning| warning.starts_with(Node::FAULT_WARNING))
     }
 
-    /// Its spec, to change it.
+    /// Returns the service's spec.
     pub fn spec(&self) -> &Arc<cluster_types::ServiceSpec> {
         &self.service.spec
     }
 }
 
-/// Before its first run a job is to complete as often as its spec says.
+/// Returns the completed and required task counts. Before a job's first run, the required count
+/// comes from its spec.
 fn completions(service: &Service, progress: &pb::JobProgress) -> (u64, u64) {
     let wanted = match service.spec.mode {
         ServiceMode::ReplicatedJob { total, .. } if service.job.as_ref().is_none_or(|job| job.iteration == 0) => total,
@@ -208,7 +213,7 @@ fn completions(service: &Service, progress: &pb::JobProgress) -> (u64, u64) {
 }
 
 impl TokenView {
-    /// Its name.
+    /// Returns the token's name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.named.name
@@ -216,20 +221,20 @@ impl TokenView {
 }
 
 impl NetworkView {
-    /// Its name.
+    /// Returns the network's name.
     pub fn name(&self) -> &str {
         &self.network.spec.name
     }
 }
 
 impl TaskView {
-    /// `web.3`, or `web.<node id>` for a global service.
+    /// Returns the task's name: `web.3`, or `web.<node id>` for a global service.
     pub fn name(&self) -> String {
         self.task.name(&self.service_name)
     }
 
-    /// The ports that are open for it on its host alone, as far as it is known; else those that it should have. Ingress ports are the
-    /// service's, not the task's.
+    /// Returns the task's host-mode ports: the bound ports if they are known, otherwise the
+    /// requested ones. Ingress ports belong to the service, not to the task.
     pub fn open_ports(&self) -> Vec<PublishedPort> {
         let bound: Option<Vec<PublishedPort>> =
             self.task.status.container.as_ref().map(|container| container.ports.iter().map(|binding| binding.port).collect());

@@ -1,4 +1,5 @@
-//! What commands name: the kinds of objects that the managers list, each said once. [`Client`] finds them by it.
+//! The kinds of named resources that managers list. [`Client`] uses the trait for generic listing
+//! and lookup.
 
 use std::future::Future;
 
@@ -9,23 +10,24 @@ use crate::failure::Failure;
 use crate::model::{NetworkView, NodeView, ServiceView, TokenView};
 use crate::route::CertificateView;
 
-/// A kind of object that has names.
+/// A kind of resource that can be listed and looked up by name.
 pub trait Noun: TryFrom<Self::Message, Error = FieldError> {
-    /// How a manager sends one.
+    /// The protobuf message that carries the resource.
     type Message;
-    /// The word for people.
+    /// The name of this kind in messages.
     const NOUN: &'static str;
-    /// What to do where no name is like the one that was typed.
+    /// The hint to show when a name is not found and no similar name exists.
     const FIX: &'static str;
 
-    /// A page of those that a reference means, or of all, and what the next page is asked for by.
+    /// Fetches one page of the resources that match `reference`, or of all if it is empty. Also
+    /// returns the next page token.
     fn page(
         client: &Client,
         reference: String,
         page_token: String,
     ) -> impl Future<Output = Result<(Vec<Self::Message>, String), Failure>> + Send;
 
-    /// Its name.
+    /// Returns the resource's name.
     fn name(&self) -> &str;
 }
 
@@ -48,11 +50,11 @@ macro_rules! noun {
     };
 }
 
-noun!(NodeView is "node": Node by list_nodes(ListNodesRequest) in nodes, or "see all: cluster node ls");
-noun!(ServiceView is "service": Service by list_services(ListServicesRequest) in services, or "see all: cluster service ls");
+noun!(NodeView is "node": Node by list_nodes(ListNodesRequest) in nodes, or "list nodes: cluster node ls");
+noun!(ServiceView is "service": Service by list_services(ListServicesRequest) in services, or "list services: cluster service ls");
 noun!(
     NetworkView is "network": Network by list_networks(ListNetworksRequest) in networks,
-    or "see all: cluster network ls     or make it: cluster network create"
+    or "list networks: cluster network ls     or create it: cluster network create"
 );
-noun!(TokenView is "token": Named by list_tokens(ListNamedRequest) in items, or "see all: cluster token ls");
-noun!(CertificateView is "certificate": Named by list_certificates(ListNamedRequest) in items, or "see all: cluster certificate ls");
+noun!(TokenView is "token": Named by list_tokens(ListNamedRequest) in items, or "list tokens: cluster token ls");
+noun!(CertificateView is "certificate": Named by list_certificates(ListNamedRequest) in items, or "list certificates: cluster certificate ls");

@@ -1,32 +1,34 @@
-//! What was printed of each task's log, so that a stream that broke, as when the leader changes, goes on where it was: no line is lost, and
-//! none comes twice.
+//! Tracks the position in each task's log, so that a broken stream (after a leader change, for
+//! example) resumes without losing or repeating lines.
 
 use std::collections::BTreeMap;
 
 use cluster_api::pb;
 
-/// Lines of different hosts come in the order of their clocks, more or less: so much before the last line is asked for again.
+/// How far before the newest line a resumed stream starts. Lines from different hosts are only
+/// roughly ordered, by each host's own clock.
 const MARGIN_MS: u64 = 10_000;
 
-/// See the module.
+/// The position reached in the log of each task.
 #[derive(Debug, Default)]
 pub struct Printed {
     tasks: BTreeMap<String, Mark>,
-    /// The newest line of all, in nanoseconds since the epoch.
+    /// The timestamp of the newest line of any task, in nanoseconds since the epoch.
     newest_ns: u64,
 }
 
-/// The last line of a task. Several may have the same moment.
+/// The timestamp of a task's last line, and how many lines had that timestamp.
 #[derive(Debug, Default)]
 struct Mark {
     at_ns: u64,
     lines: u64,
-    /// After a break: how many lines of that moment come again. None once the log is past them.
+    /// After a resume, the number of lines with that timestamp still to be skipped. `None` once the
+    /// log has moved past them.
     again: Option<u64>,
 }
 
 impl Printed {
-    /// Takes a line in. Whether it is a new one.
+    /// Records a line. Returns false if it is a duplicate.
     pub fn take(&mut self, line: &pb::LogLine) -> bool {
         let mark = self.tasks.entry(line.task.clone()).or_default();
         match mark.again {
@@ -43,7 +45,8 @@ impl Printed {
         true
     }
 
-    /// The stream broke: the request for what comes after `asked`, which began at `begun_ms`.
+    /// Returns the request that resumes the broken stream `asked`, which was first opened at
+    /// `begun_ms`.
     pub fn go_on(&mut self, asked: &pb::LogsRequest, begun_ms: u64) -> pb::LogsRequest {
         for mark in self.tasks.values_mut() {
             mark.again = Some(mark.lines);
@@ -52,7 +55,7 @@ impl Printed {
         let since = match newest_ms {
             0 if asked.tail.is_none() => return asked.clone(),
             0 => begun_ms,
-            // What was cut off at the beginning stays so.
+            // Lines that `tail` excluded must not appear after the resume.
             newest if asked.tail.is_some() && newest >= begun_ms => begun_ms.max(newest.saturating_sub(MARGIN_MS)),
             newest => newest.saturating_sub(MARGIN_MS),
         };
@@ -70,14 +73,14 @@ mod tests {
         pb::LogLine { task: task.into(), at_ns, text: text.into(), ..Default::default() }
     }
 
-    /// What is printed of some lines.
+    /// Returns the text of the lines that are not duplicates.
     fn print(printed: &mut Printed, lines: &[pb::LogLine]) -> Vec<String> {
         lines.iter().filter(|line| printed.take(line)).map(|line| String::from_utf8_lossy(&line.text).into_owned()).collect()
     }
 
     #[test]
     fn a_stream_that_broke_anywhere_goes_on_without_loss_or_repetition() {
-        // Two lines of one moment, and a clock that was set back.
+        // Several lines share a timestamp.
         let log = [("a", 20, "1"), ("b", 21, "2"), ("a", 21, "3"), ("a", 21, "4"), ("b", 21, "5"), ("a", 30, "6"), ("b", 31, "7")];
         let log: Vec<pb::LogLine> = log.iter().map(|(task, at, text)| line(task, at * SECOND, text)).collect();
         for broken in 0..=log.len() {

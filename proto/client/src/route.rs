@@ -1,4 +1,5 @@
-//! Routes as users see them: their certificates, and what all hosts together have counted of their requests.
+//! Client-side views of routes: their certificates, and their request counters summed over all
+//! nodes.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -7,17 +8,17 @@ use cluster_api::{FieldError, pb};
 use cluster_types::route::Answers;
 use cluster_types::{Certificate, Named};
 
-/// The certificate of a name, but for its key.
+/// The certificate for a domain name, without its private key.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CertificateView {
-    /// Its id and name.
+    /// The ID and name.
     pub named: Named,
-    /// What there is of it.
+    /// The certificate and its issuance status.
     pub certificate: Certificate,
 }
 
 impl CertificateView {
-    /// The name that it is kept under.
+    /// Returns the name under which the certificate is stored.
     pub fn name(&self) -> &str {
         &self.named.name
     }
@@ -28,7 +29,7 @@ impl TryFrom<pb::Named> for CertificateView {
 
     fn try_from(named: pb::Named) -> Result<Self, FieldError> {
         let named = Named::try_from(named)?;
-        let certificate = named.content.certificate().cloned().ok_or_else(|| FieldError::new("content", "is no certificate"))?;
+        let certificate = named.content.certificate().cloned().ok_or_else(|| FieldError::new("content", "is not a certificate"))?;
         Ok(Self { named, certificate })
     }
 }
@@ -36,25 +37,25 @@ impl TryFrom<pb::Named> for CertificateView {
 /// A service, one of its routes, and a revision.
 pub type RouteKey = (String, String, u64);
 
-/// The requests of a route to a revision.
+/// The traffic of one route to one revision.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct RouteLoad {
-    /// Since the routers began.
+    /// The responses since the routers started.
     pub all: Answers,
-    /// Since the last look.
+    /// The responses since the previous sample.
     pub lately: Answers,
-    /// Of those in a second.
+    /// Responses per second since the previous sample.
     pub rate: f64,
-    /// That these replicas have now.
+    /// The number of requests in progress at this revision's replicas.
     pub open: u64,
 }
 
-/// What each node said last, and when.
+/// The time and counters of each node's previous sample.
 #[derive(Default)]
 pub(crate) struct Readings(BTreeMap<String, (Instant, BTreeMap<RouteKey, Answers>)>);
 
 impl Readings {
-    /// Adds what one node says to what others have said.
+    /// Adds one node's counters to the totals in `loads`.
     pub(crate) fn add(&mut self, answer: &pb::UsageResponse, loads: &mut BTreeMap<RouteKey, RouteLoad>) {
         let mut read = BTreeMap::new();
         for traffic in &answer.routes {

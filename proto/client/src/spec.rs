@@ -1,4 +1,4 @@
-//! Docker's syntaxes for what a spec holds. Whether a value makes sense is the managers' to judge; here only what cannot be read is refused.
+//! Parsers for Docker's flag syntaxes. They check only syntax; the managers validate the values.
 
 pub mod given;
 pub mod publish;

@@ -1,4 +1,6 @@
-//! The way to the daemon of another host through the system's ssh, with its keys, agents and configuration: there `cluster dial` joins the two.
+//! Connects to a remote daemon through the system's ssh, so that the user's keys, agent and
+//! configuration apply. On the remote host, `cluster dial` bridges the session to the daemon's
+//! socket.
 
 use std::io;
 use std::process::Stdio;
@@ -13,24 +15,24 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::failure::{Exit, Failure};
 
-/// What `cluster dial` says first: the daemon has accepted.
+/// The first bytes that `cluster dial` writes, once it has connected to the daemon.
 pub const GREETING: &[u8] = b"cluster\n";
 
-/// What runs there: as root where the user may not use the socket, but may become root.
+/// The remote command. It uses sudo if the user cannot access the socket but has passwordless sudo.
 const DIAL: &str =
     "sh -c 'as=; [ $(id -u) = 0 ] || [ -w /run/cluster/api.sock ] || ! sudo -n true 2>/dev/null || as=\"sudo -n\"; exec $as cluster dial'";
 
 /// `[USER@]HOST[:PORT]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Destination {
-    /// `[USER@]HOST`, as ssh takes it.
+    /// `[USER@]HOST`, as passed to ssh.
     pub host: String,
-    /// ssh's own choice when absent.
+    /// The port. If `None`, ssh's configuration decides.
     pub port: Option<u16>,
 }
 
 impl Destination {
-    /// Reads what stands behind `ssh://`.
+    /// Parses the part of an address after `ssh://`.
     pub fn parse(text: &str) -> Option<Self> {
         let text = text.trim_end_matches('/');
         let (host, port) = match text.rsplit_once(':').filter(|(host, _)| !host.contains(':') || host.ends_with(']')) {
@@ -38,12 +40,12 @@ impl Destination {
             None => (text, None),
         };
         let host = host.replace(['[', ']'], "");
-        // A host that begins with a dash would be an option of ssh.
+        // ssh would interpret a host that starts with a dash as an option.
         let plain = !host.is_empty() && !host.starts_with('-') && !host.contains(['/', ' ', '\'', '"']);
         plain.then_some(Self { host, port })
     }
 
-    /// An ssh that has its port, but not its host yet.
+    /// Returns an ssh command with the port set. The caller adds the host.
     pub fn ssh(&self) -> Command {
         let mut command = Command::new("ssh");
         if let Some(port) = self.port {
@@ -52,7 +54,7 @@ impl Destination {
         command
     }
 
-    /// What a person types to get there.
+    /// Returns the ssh command line that a user would type to reach the host.
     pub fn by_hand(&self) -> String {
         let port = self.port.map(|port| format!("-p {port} ")).unwrap_or_default();
         format!("ssh {port}{}", self.host)
@@ -69,7 +71,7 @@ impl std::str::FromStr for Destination {
 
 impl std::fmt::Display for Destination {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // An address with colons stands in brackets: it is read back.
+        // An IPv6 address is put in brackets so that the result can be parsed again.
         let (user, address) = self.host.split_at(self.host.rfind('@').map_or(0, |at| at + 1));
         if address.contains(':') {
             write!(f, "ssh://{user}[{address}]")?
@@ -80,13 +82,14 @@ impl std::fmt::Display for Destination {
     }
 }
 
-/// Connects.
+/// Connects to the daemon at `to`.
 pub(crate) async fn connect(to: &Destination) -> Result<Channel, Failure> {
     let (destination, opened) = (to.clone(), Arc::new(AtomicBool::new(false)));
     let dial = tower::service_fn(move |_| {
         let (to, opened) = (destination.clone(), Arc::clone(&opened));
         async move {
-            // A daemon that is started again is no news: whoever asks it says why it does not answer.
+            // Hide ssh's errors when reconnecting: a daemon restart is expected, and the caller
+            // reports the failure.
             let errors = if opened.load(Ordering::Relaxed) { Stdio::null() } else { Stdio::inherit() };
             let stream = open(&to, errors).await?;
             opened.store(true, Ordering::Relaxed);
@@ -94,10 +97,10 @@ pub(crate) async fn connect(to: &Destination) -> Result<Channel, Failure> {
         }
     });
     flow::wide(Endpoint::from_static("http://cluster")).connect_with_connector(dial).await.map_err(|error| {
-        Failure::new("E0101", format!("no daemon answers at {to}"))
+        Failure::new("E0101", format!("cannot connect to the daemon at {to}"))
             .exit(Exit::Unavailable)
             .cause(root_cause(&error))
-            .fix(format!("try it by hand: {} cluster status", to.by_hand()))
+            .fix(format!("test the connection: {} cluster status", to.by_hand()))
     })
 }
 
@@ -105,13 +108,13 @@ fn root_cause(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), root_cause)
 }
 
-/// One ssh. It ends when its streams are closed.
+/// Starts one ssh process. It exits when its streams are closed.
 async fn open(to: &Destination, errors: Stdio) -> io::Result<Join<ChildStdout, ChildStdin>> {
     let mut command = to.ssh();
     command.args(["-T", "--", &to.host, DIAL]);
     let not_started = |error: io::Error| io::Error::other(format!("could not run ssh: {error}"));
     let mut ssh = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(errors).spawn().map_err(not_started)?;
-    let missing = || io::Error::other("a stream of ssh is missing");
+    let missing = || io::Error::other("cannot open a pipe to ssh");
     let (mut output, input) = (ssh.stdout.take().ok_or_else(missing)?, ssh.stdin.take().ok_or_else(missing)?);
     let mut greeting = [0; GREETING.len()];
     output.read_exact(&mut greeting).await.map_err(|_| io::Error::other("ssh closed the connection; its messages are above"))?;

@@ -1,11 +1,13 @@
-//! What was perhaps meant by a name that does not exist.
+//! "Did you mean" suggestions for names that do not exist.
 
 use crate::failure::Failure;
 
-/// Below this likeness (Jaro-Winkler) nothing is suggested: `ls` is not `ps`.
+/// The minimum Jaro-Winkler similarity of a suggestion. It is high enough that `ps` is not
+/// suggested for `ls`.
 pub const LIKE: f64 = 0.8;
 
-/// How like two words are, from 0 to 1. Two neighbours swapped in a short word (`wbe`) are no accident, though Jaro-Winkler says so.
+/// Returns the similarity of two words, from 0 to 1. A swap of adjacent letters (`wbe`) scores high
+/// even in short words, where Jaro-Winkler alone rates it low.
 pub fn alike(word: &str, known: &str) -> f64 {
     let letters = |word: &str| {
         let mut letters: Vec<char> = word.chars().collect();
@@ -16,7 +18,7 @@ pub fn alike(word: &str, known: &str) -> f64 {
     strsim::jaro_winkler(word, known).max(if swapped { 0.9 } else { 0.0 })
 }
 
-/// The words that are like one, the likest first.
+/// Returns up to three known words that are similar to `word`, best first.
 pub fn like<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
     let mut found: Vec<(f64, &str)> =
         known.into_iter().map(|known| (alike(word, known), known)).filter(|(like, _)| *like >= LIKE).collect();
@@ -24,7 +26,8 @@ pub fn like<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Vec<&'a
     found.into_iter().map(|(_, known)| known).take(3).collect()
 }
 
-/// A failure with the names that are like the one that does not exist, or the usual way on.
+/// Replaces the fixes of `failure` with the names similar to `reference`, or with `otherwise` if
+/// there are none.
 pub fn name(failure: Failure, reference: &str, names: Vec<String>, otherwise: &str) -> Failure {
     let close = like(reference, names.iter().map(String::as_str));
     let mut failure = failure;

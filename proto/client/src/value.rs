@@ -1,4 +1,5 @@
-//! Secrets and configs as a manager answers them: who uses which version, and never what is in one.
+//! Views of secrets and configs: their versions and the services that use them, but never their
+//! content.
 
 use std::marker::PhantomData;
 
@@ -11,45 +12,45 @@ use crate::failure::Failure;
 use crate::inspect::rfc3339;
 use crate::noun::Noun;
 
-/// Secrets, or configs.
+/// Selects secrets or configs at the type level.
 pub trait ValueNoun: Send + Sync + 'static {
-    /// Which of them.
+    /// The selected kind.
     const KIND: ValueKind;
-    /// The word for people.
+    /// The name of this kind in messages.
     const NOUN: &'static str;
-    /// What to do where no name is like the one that was typed.
+    /// The hint to show when a name is not found and no similar name exists.
     const FIX: &'static str;
 }
 
-/// Secrets.
+/// The marker type for secrets.
 #[derive(Debug, Clone, Copy)]
 pub struct Secret;
-/// Configs.
+/// The marker type for configs.
 #[derive(Debug, Clone, Copy)]
 pub struct Config;
 
 impl ValueNoun for Secret {
     const KIND: ValueKind = ValueKind::Secret;
     const NOUN: &'static str = "secret";
-    const FIX: &'static str = "see all: cluster secret ls     or make it: cluster secret create NAME FILE";
+    const FIX: &'static str = "list secrets: cluster secret ls     or create it: cluster secret create NAME FILE";
 }
 
 impl ValueNoun for Config {
     const KIND: ValueKind = ValueKind::Config;
     const NOUN: &'static str = "config";
-    const FIX: &'static str = "see all: cluster config ls     or make it: cluster config create NAME FILE";
+    const FIX: &'static str = "list configs: cluster config ls     or create it: cluster config create NAME FILE";
 }
 
 /// A secret or config without its content.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ValueView<K> {
-    /// As the state has it, with empty versions.
+    /// The stored object, with the content of its versions removed.
     pub named: Named,
-    /// The same, read.
+    /// The versions, extracted from `named`.
     pub values: Values,
     /// The size of each version.
     pub sizes: Vec<u64>,
-    /// The services that use it, and the version that each has.
+    /// The services that use it, each with its version number.
     pub users: Vec<(String, u64)>,
     noun: PhantomData<K>,
 }
@@ -66,7 +67,7 @@ impl<K: ValueNoun> TryFrom<pb::Named> for ValueView<K> {
             _ => Default::default(),
         };
         let named = Named::try_from(named)?;
-        let values = named.content.values().cloned().ok_or_else(|| FieldError::new("content", format!("is no {}", K::NOUN)))?;
+        let values = named.content.values().cloned().ok_or_else(|| FieldError::new("content", format!("is not a {}", K::NOUN)))?;
         Ok(Self { named, values, sizes, users, noun: PhantomData })
     }
 }
@@ -88,17 +89,17 @@ impl<K: ValueNoun> Noun for ValueView<K> {
 }
 
 impl<K: ValueNoun> ValueView<K> {
-    /// The number of its newest version.
+    /// Returns the number of the latest version.
     pub fn newest(&self) -> u64 {
         self.values.newest().map_or(0, |value| value.number)
     }
 
-    /// The size of its newest version.
+    /// Returns the size of the latest version.
     pub fn size(&self) -> u64 {
         self.sizes.last().copied().unwrap_or_default()
     }
 
-    /// Docker's object, with versions and users beside.
+    /// Renders Docker's JSON object, with extra keys for versions and services.
     pub fn inspect(&self) -> Json {
         let version = |(value, size): (&cluster_types::Value, &u64)| json!({ "Number": value.number, "CreatedAt": rfc3339(value.at), "By": value.author.by, "Message": value.author.message, "Size": size });
         let mut spec = json!({ "Name": self.named.name, "Labels": self.named.labels });

@@ -1,4 +1,5 @@
-//! Volumes as a manager answers them: where their data is and who uses them, with how much it is when the nodes were asked.
+//! Views of volumes: the node that holds the data, the tasks and services that use it, and
+//! optionally its size.
 
 use std::collections::BTreeMap;
 
@@ -14,19 +15,19 @@ use crate::noun::Noun;
 /// A volume without its data.
 #[derive(Debug, Clone, PartialEq)]
 pub struct VolumeView {
-    /// Its id, name and labels.
+    /// The ID, name and labels.
     pub named: Named,
-    /// Where its data is, and its options.
+    /// The location of the data, and the volume's options.
     pub volume: Volume,
-    /// The name of that node.
+    /// The hostname of the node that holds the data.
     pub node_hostname: String,
-    /// The name of the node that gets its data now; empty while it does not move.
+    /// The hostname of the node that the volume is being moved to, or empty.
     pub moves_to: String,
     /// The tasks that use it.
     pub users: Vec<String>,
-    /// The services whose tasks may want it.
+    /// The services whose tasks may mount it.
     pub services: Vec<String>,
-    /// How much its node says that is in it.
+    /// The size, as reported by its node.
     pub size: Option<pb::VolumeUsage>,
 }
 
@@ -43,7 +44,7 @@ impl TryFrom<pb::Named> for VolumeView {
         };
         let named = Named::try_from(named)?;
         let (users, services, node_hostname, moves_to) = told;
-        let volume = named.content.volume().cloned().ok_or_else(|| FieldError::new("content", "is no volume"))?;
+        let volume = named.content.volume().cloned().ok_or_else(|| FieldError::new("content", "is not a volume"))?;
         Ok(Self { named, volume, node_hostname, moves_to, users, services, size: None })
     }
 }
@@ -51,7 +52,7 @@ impl TryFrom<pb::Named> for VolumeView {
 impl Noun for VolumeView {
     type Message = pb::Named;
     const NOUN: &'static str = "volume";
-    const FIX: &'static str = "see all: cluster volume ls";
+    const FIX: &'static str = "list volumes: cluster volume ls";
 
     async fn page(client: &Client, reference: String, page_token: String) -> Result<(Vec<pb::Named>, String), Failure> {
         let page = client.read(client.control().list_volumes(pb::ListNamedRequest { reference, page_token })).await?;
@@ -64,14 +65,15 @@ impl Noun for VolumeView {
 }
 
 impl VolumeView {
-    /// Asks the nodes how much is in these volumes. What is to be said of nodes that do not answer.
+    /// Fetches the sizes of `volumes` from their nodes. Returns a warning for each node that does
+    /// not respond.
     pub async fn measure(client: &Client, volumes: &mut [Self]) -> Result<Vec<String>, Failure> {
         let request = pb::UsageRequest { volumes: true, ..pb::UsageRequest::default() };
         let mut answers = client.control().usage(request).await?.into_inner();
         let (mut sizes, mut warnings) = (BTreeMap::new(), Vec::new());
         while let Some(answer) = answers.message().await? {
             if !answer.silent.is_empty() {
-                warnings.push(format!("{} {}: the sizes of its volumes are left out", answer.node_hostname, answer.silent));
+                warnings.push(format!("{} {}: the sizes of its volumes are not included", answer.node_hostname, answer.silent));
             }
             let node = answer.node;
             sizes.extend(answer.volumes.into_iter().map(|size| ((node.clone(), size.name.clone()), size)));
@@ -83,19 +85,20 @@ impl VolumeView {
         Ok(warnings)
     }
 
-    /// Whether a node has its data: that with this name, or the beginning of this id.
+    /// Returns whether the data is on `node`, which is a hostname or an ID prefix.
     #[must_use]
     pub fn is_on(&self, node: &str) -> bool {
         self.node_hostname == node || self.volume.node.is_some_and(|id| !node.is_empty() && id.to_string().starts_with(node))
     }
 
-    /// What a command names it by: with its node, where each node has its own.
+    /// Returns the name by which commands refer to the volume: `NAME@HOSTNAME` for a per-node
+    /// volume.
     #[must_use]
     pub fn reference(&self) -> String {
         if self.volume.each_node { format!("{}@{}", self.named.name, self.node_hostname) } else { self.named.name.clone() }
     }
 
-    /// Docker's object, with node and users beside.
+    /// Renders Docker's JSON object, with extra keys for the node, tasks and services.
     #[must_use]
     pub fn inspect(&self) -> Value {
         let size =

@@ -1,4 +1,4 @@
-//! Generic resources with docker's keys.
+//! Renders generic resources in Docker's JSON format.
 
 use cluster_types::{GenericGrant, GenericNeeds, GenericPool, GenericPools};
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ fn named(kind: &str, name: &str) -> Value {
     json!({ "NamedResourceSpec": { "Kind": kind, "Value": name } })
 }
 
-/// What a node has.
+/// Renders the resources that a node offers.
 pub(super) fn pools(pools: &GenericPools) -> Value {
     let each = |(kind, pool): (&String, &GenericPool)| match pool {
         GenericPool::Count(count) => vec![discrete(kind, *count)],
@@ -20,12 +20,12 @@ pub(super) fn pools(pools: &GenericPools) -> Value {
     pools.iter().flat_map(each).collect()
 }
 
-/// What a task asks for.
+/// Renders the resources that a task requests.
 pub(super) fn needs(needs: &GenericNeeds) -> Value {
     needs.iter().map(|(kind, count)| discrete(kind, *count)).collect()
 }
 
-/// What a task was given.
+/// Renders the resources assigned to a task.
 pub(super) fn grant(grant: &GenericGrant) -> Value {
     grant.iter().flat_map(|(kind, names)| names.iter().map(|name| named(kind, name))).collect()
 }

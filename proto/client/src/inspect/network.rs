@@ -1,4 +1,4 @@
-//! A network as `docker network inspect` prints it, with what is used of it beside that.
+//! Renders a network like `docker network inspect`, with extra keys for address usage.
 
 use std::collections::BTreeSet;
 
@@ -7,13 +7,13 @@ use serde_json::{Map, Value, json};
 use super::{put, rfc3339};
 use crate::model::{BlockView, NetworkView, NodeView};
 
-/// Docker's word for networks that span hosts: the only ones here.
+/// Docker's driver name for multi-host networks, the only kind that a cluster has.
 pub const DRIVER: &str = "overlay";
-/// Docker's word for networks of the whole cluster.
+/// Docker's scope name for cluster-wide networks.
 pub const SCOPE: &str = "swarm";
 
 impl NetworkView {
-    /// The whole network. Of the nodes those are its peers that have a block of it.
+    /// Renders the network as JSON. Its peers are the nodes that own one of its address blocks.
     pub fn inspect(&self, nodes: &[NodeView]) -> Value {
         let (network, spec) = (&self.network, &self.network.spec);
         json!({
@@ -48,7 +48,7 @@ impl NetworkView {
     }
 }
 
-/// A block belongs to a node, or to the services of all nodes.
+/// Renders an address block, which belongs either to a node or to the service VIPs.
 fn block(block: &BlockView, is_lent: bool) -> Value {
     let mut object = Map::new();
     put(&mut object, "Subnet", json!(block.subnet));
@@ -58,7 +58,7 @@ fn block(block: &BlockView, is_lent: bool) -> Value {
     if block.node.is_empty() {
         put(&mut object, "Services", json!(true));
     }
-    // How much of it the node's plain containers use, that node alone knows.
+    // Only the node itself tracks how much of a leased block its standalone containers use.
     let (key, value) = if is_lent { ("Lent", json!(true)) } else { ("Used", json!(block.used)) };
     object.insert(key.to_owned(), value);
     Value::Object(object)

@@ -1,4 +1,4 @@
-//! A node as `docker node inspect` prints it.
+//! Renders a node like `docker node inspect`.
 
 use cluster_types::{Availability, Protocol};
 use serde_json::{Map, Value, json};
@@ -7,7 +7,7 @@ use super::{generic, head, put, rfc3339};
 use crate::model::NodeView;
 
 impl NodeView {
-    /// The whole node.
+    /// Renders the node as JSON.
     pub fn inspect(&self) -> Value {
         let node = &self.node;
         let mut object = head(&node.id.to_string(), &node.meta);
@@ -51,7 +51,7 @@ impl NodeView {
         Value::Object(object)
     }
 
-    /// Its place in the overlay, and how its data path is.
+    /// Renders the node's overlay number and address and the status of its data path.
     fn overlay(&self) -> Value {
         let (node, network) = (&self.node, &self.node.network);
         let conflict = |(port, of): &(u16, Protocol)| format!("{port}/{}", of.word());

@@ -1,4 +1,4 @@
-//! A service as `docker service inspect` prints it.
+//! Renders a service like `docker service inspect`.
 
 use std::net::Ipv4Addr;
 
@@ -9,7 +9,7 @@ use super::{head, put, rfc3339, spec};
 use crate::model::ServiceView;
 
 impl ServiceView {
-    /// The whole service.
+    /// Renders the service as JSON.
     pub fn inspect(&self) -> Value {
         let service = &self.service;
         let mut object = head(&service.id.to_string(), &service.meta);
@@ -27,7 +27,8 @@ impl ServiceView {
         Value::Object(object)
     }
 
-    /// What it was given. Ports of its tasks' hosts alone are as the spec wants them: each host may have another number.
+    /// Renders the allocated VIPs and ports. Host-mode ports are taken from the spec, because their
+    /// actual number can differ between hosts.
     fn endpoint(&self) -> Value {
         let (spec, has) = (&self.service.spec, &self.service.endpoint);
         let hosts = spec.ports.iter().filter(|port| port.mode == PublishMode::Host);
@@ -42,7 +43,8 @@ impl ServiceView {
     }
 }
 
-/// Docker writes addresses with a prefix; here each is routed alone.
+/// Renders a VIP. Docker includes a prefix length; it is /32 here because each address is routed
+/// individually.
 fn address((network, address): (&NetworkId, &Ipv4Addr)) -> Value {
     json!({ "NetworkID": network.to_string(), "Addr": format!("{address}/32") })
 }
@@ -92,7 +94,7 @@ fn revision(revision: &Revision, image: Option<&String>) -> Value {
     Value::Object(object)
 }
 
-/// The last change of a service's number of tasks.
+/// Renders the last change to a service's replica count.
 pub fn scaling(scaling: &Scaling) -> Value {
     let Scaling { tasks, at, author } = scaling;
     json!({ "Tasks": tasks, "At": rfc3339(*at), "By": author.by, "Message": author.message })

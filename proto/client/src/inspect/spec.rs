@@ -1,4 +1,4 @@
-//! Specs with docker's keys.
+//! Renders service specs in Docker's JSON format.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::{generic, nanoseconds, put};
 
-/// A service's spec.
+/// Renders a service spec.
 pub fn service(spec: &ServiceSpec) -> Value {
     let mode = match spec.mode {
         ServiceMode::Replicated { replicas } => json!({ "Replicated": { "Replicas": replicas } }),
@@ -31,7 +31,7 @@ pub fn service(spec: &ServiceSpec) -> Value {
         "EndpointSpec": endpoint(spec),
     });
     if let Some(schedule) = &spec.schedule {
-        // Docker has no schedules.
+        // Docker has no equivalent of this key.
         object["Schedule"] = json!({ "Cron": schedule.cron, "TimeZone": schedule.time_zone, "Overlap": schedule.overlap });
     }
     object
@@ -62,7 +62,7 @@ fn placement(task: &TaskSpec) -> Value {
     put(&mut object, "MaxReplicas", json!(placement.max_per_node));
     let platform = |platform: &Platform| json!({ "Architecture": platform.arch, "OS": platform.os });
     put(&mut object, "Platforms", placement.platforms.iter().map(platform).collect());
-    // Docker has neither.
+    // Docker has no equivalent of the following keys.
     put(&mut object, "Affinities", placement.affinities.iter().map(ToString::to_string).collect());
     if placement.auto_rebalance {
         put(&mut object, "AutoRebalance", json!(true));
@@ -73,7 +73,7 @@ fn placement(task: &TaskSpec) -> Value {
     Value::Object(object)
 }
 
-/// A check as docker writes it; nothing for what is as the image says.
+/// Renders a health check. Settings inherited from the image are omitted.
 fn health(check: &HealthSpec) -> Value {
     let mut object = Map::new();
     match &check.test {
@@ -92,21 +92,21 @@ fn health(check: &HealthSpec) -> Value {
     Value::Object(object)
 }
 
-/// How clients reach a service, as its spec has it.
+/// Renders the endpoint settings of a spec.
 pub(super) fn endpoint(spec: &ServiceSpec) -> Value {
     let mut object = Map::new();
     put(&mut object, "Mode", json!(spec.endpoint.mode));
     if spec.endpoint.affinity != EndpointAffinity::None {
-        // Docker has no word for it.
+        // Docker has no equivalent of this key.
         put(&mut object, "Affinity", json!(spec.endpoint.affinity));
     }
     put(&mut object, "Ports", ports(&spec.ports));
-    // Docker has none.
+    // Docker has no equivalent of this key.
     put(&mut object, "Routes", spec.routes.iter().map(ToString::to_string).collect());
     Value::Object(object)
 }
 
-/// Ports.
+/// Renders published ports.
 pub(super) fn ports(ports: &[PublishedPort]) -> Value {
     let port = |port: &PublishedPort| {
         let mut object = Map::new();
@@ -206,7 +206,7 @@ fn container(spec: &ContainerSpec) -> Value {
     put(&mut object, "Init", json!(spec.init));
     put(&mut object, "ReadOnly", json!(spec.read_only));
     put(&mut object, "Mounts", spec.mounts.iter().map(mount).collect());
-    // Docker keeps lines of /etc/hosts as `ADDRESS NAME`.
+    // Docker stores /etc/hosts entries as `ADDRESS NAME`.
     let line = |line: &String| line.split_once(':').map_or_else(|| line.clone(), |(name, address)| format!("{address} {name}"));
     put(&mut object, "Hosts", json!(spec.hosts.iter().map(line).collect::<Vec<_>>()));
     let mut dns = Map::new();
@@ -233,7 +233,7 @@ fn container(spec: &ContainerSpec) -> Value {
     Value::Object(object)
 }
 
-/// As docker has them for services.
+/// Renders the security options that Docker supports for services.
 fn privileges(spec: &ContainerSpec) -> Value {
     let mut object = Map::new();
     if spec.no_new_privileges {
@@ -245,7 +245,7 @@ fn privileges(spec: &ContainerSpec) -> Value {
     Value::Object(object)
 }
 
-/// What docker has for single containers alone, by its keys there.
+/// Adds the options that Docker supports only for standalone containers, under the same keys.
 fn isolation(object: &mut Map<String, Value>, isolation: &Isolation) {
     if isolation.privileged {
         put(object, "Privileged", json!(true));
@@ -264,19 +264,19 @@ fn isolation(object: &mut Map<String, Value>, isolation: &Isolation) {
         put(object, key, json!("host"));
     }
     if isolation.without.contains(&Guard::Paths) {
-        // Docker writes which paths are left.
+        // Docker lists the paths that remain protected, which is none.
         object.insert("MaskedPaths".to_owned(), json!([]));
         object.insert("ReadonlyPaths".to_owned(), json!([]));
     }
 }
 
-/// Docker writes "unlimited" as -1.
+/// Renders a ulimit. Docker represents "unlimited" as -1.
 fn ulimit(ulimit: &Ulimit) -> Value {
     let number = |value: u64| i64::try_from(value).unwrap_or(-1);
     json!({ "Name": ulimit.name, "Soft": number(ulimit.soft), "Hard": number(ulimit.hard) })
 }
 
-/// A secret or config as docker has it, with its version beside.
+/// Renders a secret or config reference, with an extra key for its version.
 fn given(noun: &str, value: &ValueMount) -> Value {
     let file = json!({ "Name": value.target, "UID": value.uid.to_string(), "GID": value.gid.to_string(), "Mode": value.mode });
     json!({ "File": file, format!("{noun}ID"): value.object, format!("{noun}Name"): value.name, "Version": value.number })
@@ -313,7 +313,7 @@ fn mount(mount: &Mount) -> Value {
     Value::Object(object)
 }
 
-/// How a rule for lost nodes is written.
+/// Formats a node-loss policy, such as `keep` or `replace=5m`.
 pub fn node_loss(loss: NodeLoss) -> String {
     let (rule, after) = match loss {
         NodeLoss::Keep => return "keep".to_owned(),

@@ -1,4 +1,4 @@
-//! A task as `docker inspect` prints it.
+//! Renders a task like `docker inspect`.
 
 use cluster_types::TaskAddress;
 use serde_json::{Map, Value, json};
@@ -7,7 +7,7 @@ use super::{generic, head, put, rfc3339, spec};
 use crate::model::TaskView;
 
 impl TaskView {
-    /// The whole task.
+    /// Renders the task as JSON.
     pub fn inspect(&self) -> Value {
         let task = &self.task;
         let mut object = head(&task.id.to_string(), &task.meta);

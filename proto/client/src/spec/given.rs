@@ -1,16 +1,16 @@
-//! `--secret` and `--config`: which a container gets, and as which file.
+//! Parses `--secret` and `--config`: which secret or config a container gets, and at which path.
 
 use cluster_types::{ValueKind, ValueMount};
 
-/// `db`, or `source=db,target=/etc/db,uid=100,gid=100,mode=0400`. Names become ids at the managers. A target without a `/` before it lies where
-/// docker puts it.
+/// Parses `db` or `source=db,target=/etc/db,uid=100,gid=100,mode=0400`. The managers resolve names
+/// to IDs. A relative target is placed in Docker's default directory.
 pub fn given(kind: ValueKind, text: &str) -> Result<ValueMount, String> {
     let mut mount = ValueMount::newest(kind, "", "");
     let mut target = None;
     for part in text.split(',') {
         let Some((key, value)) = part.split_once('=').map(|(key, value)| (key.trim().to_ascii_lowercase(), value.trim())) else {
             if text.contains([',', '=']) {
-                return Err(format!("`{part}` is not KEY=VALUE: write source=NAME,target=PATH"));
+                return Err(format!("`{part}` is not KEY=VALUE: use source=NAME,target=PATH"));
             }
             text.clone_into(&mut mount.name);
             break;
@@ -21,18 +21,18 @@ pub fn given(kind: ValueKind, text: &str) -> Result<ValueMount, String> {
             "uid" => mount.uid = number(&key, value)?,
             "gid" => mount.gid = number(&key, value)?,
             "mode" => mount.mode = u32::from_str_radix(value, 8).map_err(|_| format!("`{value}` is not an octal mode such as 0400"))?,
-            other => return Err(format!("`{other}` is no key of a {}: use source, target, uid, gid and mode", kind.noun())),
+            other => return Err(format!("unknown {} option `{other}`: use source, target, uid, gid or mode", kind.noun())),
         }
     }
     if mount.name.is_empty() {
-        return Err(format!("the name of the {} is missing: write source=NAME", kind.noun()));
+        return Err(format!("the name of the {} is missing: add source=NAME", kind.noun()));
     }
     let target = ValueMount::newest(kind, &mount.name, target.as_deref().unwrap_or(&mount.name)).target;
     Ok(ValueMount { target, ..mount })
 }
 
 fn number(key: &str, value: &str) -> Result<u32, String> {
-    value.parse().map_err(|_| format!("{key}={value}: write a number"))
+    value.parse().map_err(|_| format!("{key}={value}: expected a number"))
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
-//! `--publish`: docker's short form `[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]` with ranges, and the long form
-//! `mode=host,target=80,published=8080`. With an address, a port is open on the tasks' hosts alone, where they have it.
+//! Parses `--publish`: Docker's short form `[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]`, which allows
+//! ranges, and the long form `mode=host,target=80,published=8080`. A port with an address is
+//! published in host mode, on those hosts of the tasks that have the address.
 
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -7,11 +8,11 @@ use std::ops::RangeInclusive;
 
 use cluster_types::{Protocol, PublishMode, PublishedPort};
 
-/// The ports that one `--publish` means, in order.
+/// The ports of one `--publish` flag, in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Publish(pub Vec<PublishedPort>);
 
-/// Which ports `--publish-rm` means: by the port inside the container, and by the one outside where that is given too.
+/// A `--publish-rm` value. It matches by target port, and also by published port if one is given.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unpublish {
     text: String,
@@ -21,14 +22,15 @@ pub struct Unpublish {
 }
 
 impl Unpublish {
-    /// Whether it means this port.
+    /// Returns whether this value matches `port`.
     pub fn means(&self, port: &PublishedPort) -> bool {
         port.target == self.target
             && self.published.is_none_or(|published| port.published == published)
             && self.protocol.is_none_or(|protocol| port.protocol == protocol)
     }
 
-    /// Whether its number is this port's outside of the container: a common mistake.
+    /// Returns whether the number given is the published port of `port` rather than its target
+    /// port, which is a common mistake.
     pub fn is_outside_of(&self, port: &PublishedPort) -> bool {
         port.published == self.target && port.target != self.target
     }
@@ -40,12 +42,13 @@ impl fmt::Display for Unpublish {
     }
 }
 
-/// Reads either form.
+/// Parses the short or the long form.
 pub fn publish(text: &str) -> Result<Publish, String> {
     if text.contains('=') { long(text).map(|port| Publish(vec![port])) } else { short(text).map(Publish) }
 }
 
-/// `TARGET[/PROTOCOL]`; docker's `PUBLISHED:TARGET` and `published=8080,target=80` too.
+/// Parses `TARGET[/PROTOCOL]`, as well as Docker's `PUBLISHED:TARGET` and
+/// `published=8080,target=80`.
 pub fn unpublish(text: &str) -> Result<Unpublish, String> {
     if text.contains('=') {
         let PublishedPort { target, published, protocol, .. } = long(text)?;
@@ -69,7 +72,7 @@ fn short(text: &str) -> Result<Vec<PublishedPort>, String> {
     let targets = range(target)?;
     let published = published.map(range).transpose()?;
     if published.as_ref().is_some_and(|published| published.len() != targets.len()) {
-        return Err(format!("`{text}` has two ranges of different length"));
+        return Err(format!("the port ranges in `{text}` have different lengths"));
     }
     let first = published.map_or(0, |published| *published.start());
     let port = |(offset, target)| {
@@ -90,15 +93,15 @@ fn long(text: &str) -> Result<PublishedPort, String> {
             "protocol" => port_read.protocol = read_protocol(value)?,
             "mode" => port_read.mode = mode(value)?,
             "host_ip" | "host-ip" => port_read.address = address(value)?,
-            other => return Err(format!("`{other}` is no key of a port: use target, published, protocol, mode and host_ip")),
+            other => return Err(format!("unknown port option `{other}`: use target, published, protocol, mode or host_ip")),
         }
     }
     if port_read.target == 0 { Err(format!("`{text}` has no target port")) } else { Ok(port_read) }
 }
 
-/// An address of a host; none for all of them.
+/// Parses a host address. Returns `None` for 0.0.0.0, which means all addresses.
 fn address(text: &str) -> Result<Option<Ipv4Addr>, String> {
-    let address: Ipv4Addr = text.parse().map_err(|_| format!("`{text}` is no IPv4 address of a host, where a port can be open"))?;
+    let address: Ipv4Addr = text.parse().map_err(|_| format!("invalid host IP `{text}`: expected an IPv4 address"))?;
     Ok(Some(address).filter(|address| !address.is_unspecified()))
 }
 
@@ -109,7 +112,7 @@ fn port(text: &str) -> Result<u16, String> {
 fn range(text: &str) -> Result<RangeInclusive<u16>, String> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let (first, last) = (port(first)?, port(last)?);
-    if first <= last { Ok(first..=last) } else { Err(format!("the range `{text}` runs backward")) }
+    if first <= last { Ok(first..=last) } else { Err(format!("invalid port range `{text}`: the start is greater than the end")) }
 }
 
 fn read_protocol(text: &str) -> Result<Protocol, String> {
@@ -149,16 +152,16 @@ mod tests {
         assert_eq!(read("mode=host,target=80,host_ip=127.0.0.1"), Ok(vec![at(port(0, 80, Tcp, Host))]));
         assert_eq!(read("mode=host,target=80,published=8080,protocol=udp"), Ok(vec![port(8080, 80, Udp, Host)]));
         for (wrong, why) in [
-            ("[::1]:80:80", "no IPv4 address"),
-            ("localhost:80:80", "no IPv4 address"),
+            ("[::1]:80:80", "expected an IPv4 address"),
+            ("localhost:80:80", "expected an IPv4 address"),
             ("0:80", "is not a port"),
             ("80:70000", "is not a port"),
             ("8000-8002:80-81", "different length"),
-            ("9-8:1-2", "runs backward"),
+            ("9-8:1-2", "the start is greater than the end"),
             ("80/sctp", "not supported yet"),
             ("mode=host,published=80", "no target"),
             ("mode=world,target=80", "not a publish mode"),
-            ("target=80,host=x", "no key of a port"),
+            ("target=80,host=x", "unknown port option"),
         ] {
             assert!(read(wrong).unwrap_err().contains(why), "{wrong}: {:?}", read(wrong));
         }

@@ -1,4 +1,4 @@
-//! Moments as docker takes them: `--since` and `--until`.
+//! Parses the times that `--since` and `--until` accept, in Docker's formats.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -7,17 +7,17 @@ use cluster_types::Timestamp;
 
 use super::value;
 
-/// A moment, or how long ago it was.
+/// An absolute or relative time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum When {
-    /// So long before the command is run.
+    /// This long before the command is run.
     Ago(Duration),
-    /// Then.
+    /// An absolute time.
     At(Timestamp),
 }
 
 impl When {
-    /// The moment, for a command that is run at `now`.
+    /// Returns the absolute time, given the current time `now`.
     #[must_use]
     pub fn from(self, now: Timestamp) -> Timestamp {
         match self {
@@ -30,7 +30,7 @@ impl When {
 impl FromStr for When {
     type Err = String;
 
-    /// `10m`, `now`, `2026-11-23T17:00:00Z`, or seconds since the epoch, as `date +%s` prints them.
+    /// Parses `10m`, `now`, `2026-11-23T17:00:00Z`, or a Unix timestamp in seconds.
     fn from_str(text: &str) -> Result<Self, String> {
         if text == "now" {
             return Ok(Self::Ago(Duration::ZERO));
@@ -43,7 +43,7 @@ impl FromStr for When {
             return Ok(Self::At(Timestamp(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))));
         }
         let moment: jiff::Timestamp =
-            text.parse().map_err(|_| format!("`{text}` is neither a duration such as 10m nor a moment such as 2026-11-23T17:00:00Z"))?;
+            text.parse().map_err(|_| format!("invalid time `{text}`: use a duration such as 10m or a timestamp such as 2026-11-23T17:00:00Z"))?;
         Ok(Self::At(Timestamp(u64::try_from(moment.as_millisecond()).unwrap_or(0))))
     }
 }

@@ -1,6 +1,7 @@
-//! Splits a text into words as a shell does: quotes and backslashes, nothing is expanded. For `--args` and `--entrypoint`.
+//! Splits a string into words like a shell, for `--args` and `--entrypoint`. Quotes and backslashes
+//! are honored; nothing is expanded.
 
-/// The words of a text.
+/// Splits `text` into words.
 pub fn split(text: &str) -> Result<Vec<String>, String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
@@ -22,7 +23,7 @@ pub fn split(text: &str) -> Result<Vec<String>, String> {
         }
     }
     if quote.is_some() {
-        return Err(format!("`{text}` has a quote that does not end"));
+        return Err(format!("`{text}` has an unterminated quote"));
     }
     words.extend(word);
     Ok(words)
