@@ -1,5 +1,6 @@
-//! Has the program laid out so that the kernel can map it in huge pages. Each container has two forks of it, which then need no tables for its
-//! code (`node/runtime/src/embedded/huge_pages.rs`).
+//! Aligns the binary's segments so that the kernel can map it with huge pages. Each container has
+//! two forks of the binary, which then need no page tables for its code (see
+//! `node/runtime/src/embedded/huge_pages.rs`).
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");

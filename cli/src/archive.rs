@@ -1,6 +1,8 @@
-//! The file of a backup: one line of JSON that says what follows, then the state, sealed when there is a passphrase.
+//! The backup file format: a one-line JSON header followed by the state, which is encrypted if a
+//! passphrase is given.
 //!
-//! The key is derived by Argon2id and seals with AES-256-GCM. The first line is sealed in as well: a changed parameter is noticed.
+//! The key is derived with Argon2id and the cipher is AES-256-GCM. The header is authenticated as
+//! associated data, so modified parameters are detected.
 
 use std::path::PathBuf;
 
@@ -14,20 +16,21 @@ use crate::terminal;
 
 const FORMAT: &str = "cluster-backup";
 const VERSION: u32 = 1;
-/// What deriving a key costs: 64 MiB and 3 rounds, some tenths of a second (the second choice of RFC 9106, with one lane).
+/// The cost of key derivation: 64 MiB and 3 rounds, which takes a few tenths of a second (the
+/// second recommended option of RFC 9106, with one lane).
 const MEMORY_KIB: u32 = 64 << 10;
 const ROUNDS: u32 = 3;
-/// More than that is not taken from a file: it would take the machine's memory.
+/// Caps the memory cost read from a header, so that a file cannot exhaust the machine's memory.
 const MEMORY_KIB_MAX: u32 = 1 << 20;
 
-/// What a backup holds.
+/// The contents of a backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Archive {
     /// A snapshot of the cluster's state.
     pub(crate) state: Vec<u8>,
 }
 
-/// The first line.
+/// The first line of the file.
 #[derive(Debug, Serialize, Deserialize)]
 struct Head {
     format: String,
@@ -36,7 +39,7 @@ struct Head {
     sealed: Option<Seal>,
 }
 
-/// How the rest is sealed.
+/// The encryption parameters.
 #[derive(Debug, Serialize, Deserialize)]
 struct Seal {
     memory_kib: u32,
@@ -57,11 +60,11 @@ impl Seal {
 }
 
 fn unusable(error: impl std::fmt::Display) -> Failure {
-    Failure::new("E0908", format!("the backup cannot be used: {error}"))
+    Failure::new("E0908", format!("cannot use the backup: {error}"))
 }
 
 impl Archive {
-    /// The bytes of the file.
+    /// Serializes the backup, encrypting it if a passphrase is given.
     pub(crate) fn write(self, passphrase: Option<&str>) -> Result<Vec<u8>, Failure> {
         let seal = passphrase.map(|_| Seal { memory_kib: MEMORY_KIB, rounds: ROUNDS, salt: rand::random(), nonce: rand::random() });
         let head = Head { format: FORMAT.to_owned(), version: VERSION, sealed: seal };
@@ -76,68 +79,68 @@ impl Archive {
         Ok(bytes)
     }
 
-    /// Reads a file; the passphrase is asked for when it is sealed.
+    /// Parses a backup file. `passphrase` is called only if the file is encrypted.
     pub(crate) fn read(bytes: &[u8], passphrase: impl FnOnce() -> Result<String, Failure>) -> Result<Self, Failure> {
-        let line = bytes.iter().position(|byte| *byte == b'\n').ok_or_else(|| unusable("it is none"))? + 1;
+        let line = bytes.iter().position(|byte| *byte == b'\n').ok_or_else(|| unusable("not a backup file"))? + 1;
         let (first, rest) = bytes.split_at(line);
-        let head: Head = serde_json::from_slice(first).map_err(|_| unusable("it is none"))?;
+        let head: Head = serde_json::from_slice(first).map_err(|_| unusable("not a backup file"))?;
         if head.format != FORMAT || head.version != VERSION {
             return Err(
-                unusable(format!("it is {} {}", head.format, head.version)).fix("use the version of cluster that wrote it, or a newer one")
+                unusable(format!("unsupported format {} version {}", head.format, head.version)).fix("use the version of cluster that wrote it, or a newer one")
             );
         }
         let mut state = rest.to_vec();
         if let Some(seal) = head.sealed {
             let key = seal.key(&passphrase()?)?;
             let opened = key.open_in_place(Nonce::assume_unique_for_key(seal.nonce), Aad::from(first), &mut state);
-            let length = opened.map_err(|_| unusable("the passphrase is wrong, or the file is damaged"))?.len();
+            let length = opened.map_err(|_| unusable("the passphrase is wrong, or the file is corrupt"))?.len();
             state.truncate(length);
         }
         Ok(Self { state })
     }
 }
 
-/// Where a passphrase comes from.
+/// The flag that supplies a passphrase.
 #[derive(Debug, Args)]
 pub(crate) struct Passphrase {
-    /// Take the passphrase from the first line of a file
+    /// Read the passphrase from the first line of a file
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
 }
 
 impl Passphrase {
-    /// That of the file, if there is one.
+    /// Reads the passphrase from `--passphrase-file`, if that flag was given.
     pub(crate) fn read(&self) -> Result<Option<String>, Failure> {
         let Some(file) = &self.passphrase_file else { return Ok(None) };
-        let text = std::fs::read_to_string(file).map_err(|error| Failure::usage(format!("{} cannot be read: {error}", file.display())))?;
+        let text = std::fs::read_to_string(file).map_err(|error| Failure::usage(format!("cannot read {}: {error}", file.display())))?;
         match text.lines().next() {
             Some(line) if !line.is_empty() => Ok(Some(line.to_owned())),
-            Some(_) | None => Err(Failure::usage(format!("the first line of {} is empty: it is to be the passphrase", file.display()))),
+            Some(_) | None => Err(Failure::usage(format!("the first line of {} is empty: it must contain the passphrase", file.display()))),
         }
     }
 
-    /// The passphrase of a file, or else of whoever sits at the terminal.
+    /// Reads the passphrase from the file, or prompts for it.
     pub(crate) fn read_or_ask(&self) -> Result<String, Failure> {
         match self.read()? {
             Some(passphrase) => Ok(passphrase),
-            None => ask("Passphrase of the backup: "),
+            None => ask("Backup passphrase: "),
         }
     }
 
-    /// A new one.
+    /// Prompts twice for a new passphrase.
     pub(crate) fn ask_twice() -> Result<String, Failure> {
         let passphrase = ask("New passphrase for the backup: ")?;
-        if passphrase.is_empty() || passphrase != ask("Once more: ")? {
-            return Err(Failure::usage("the two are not the same, or empty").fix("try again"));
+        if passphrase.is_empty() || passphrase != ask("Repeat the passphrase: ")? {
+            return Err(Failure::usage("the passphrases are empty or do not match").fix("try again"));
         }
         Ok(passphrase)
     }
 }
 
-/// Reads a line that is not shown.
+/// Prompts for a line without echoing it.
 fn ask(question: &str) -> Result<String, Failure> {
     if !terminal::is_input() {
-        return Err(Failure::usage("a passphrase is needed, and nobody can be asked").fix("give it in a file: --passphrase-file FILE"));
+        return Err(Failure::usage("a passphrase is required, but stdin is not a terminal").fix("pass it in a file: --passphrase-file FILE"));
     }
     terminal::secret(question)
 }
@@ -147,7 +150,7 @@ mod tests {
     use super::*;
 
     fn nobody() -> Result<String, Failure> {
-        panic!("nobody is to be asked")
+        panic!("unexpected passphrase prompt")
     }
 
     #[test]

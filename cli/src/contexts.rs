@@ -1,5 +1,6 @@
-//! The contexts of a user: under a name, where a cluster is and an access token for it. Each is a file of its own, so that two commands at once
-//! lose nothing, and open to its owner alone. `cluster context` writes them, `target` reads them.
+//! The user's contexts: named cluster addresses, each with an optional access token. Every context
+//! is a separate file, so that concurrent commands cannot overwrite each other's changes, and only
+//! its owner can access it. `cluster context` writes the files and `target` reads them.
 
 use std::fs;
 use std::io::{self, Read as _, Write as _};
@@ -11,17 +12,17 @@ use cluster_client::{Exit, Failure, Host, suggest};
 use cluster_types::AccessToken;
 use serde::{Deserialize, Serialize};
 
-/// The context that is always there: the daemon of this host.
+/// The built-in context, which refers to the local daemon.
 pub(crate) const DEFAULT: &str = "default";
 
-/// Where a cluster is.
+/// A cluster's address and access token.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Context {
     pub(crate) host: Host,
     pub(crate) token: Option<AccessToken>,
 }
 
-/// The same in a file.
+/// The serialized form of a context.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Written {
@@ -30,20 +31,20 @@ struct Written {
     token: Option<String>,
 }
 
-/// Where they are kept.
+/// The on-disk store of contexts.
 #[derive(Debug, Clone)]
 pub(crate) struct Contexts {
     folder: PathBuf,
-    /// Has the name of the one in use.
+    /// The file that holds the name of the current context.
     used: PathBuf,
 }
 
 impl Contexts {
-    /// Those of whoever calls.
+    /// Locates the current user's contexts.
     pub(crate) fn own() -> Result<Self, Failure> {
         let folder = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
         let folder = folder("XDG_CONFIG_HOME").or_else(|| folder("HOME").map(|home| home.join(".config")));
-        let missing = || Failure::usage("contexts are kept below $XDG_CONFIG_HOME or $HOME, and neither is set");
+        let missing = || Failure::usage("cannot locate contexts: neither $XDG_CONFIG_HOME nor $HOME is set");
         folder.map(|folder| Self::below(&folder)).ok_or_else(missing)
     }
 
@@ -51,7 +52,7 @@ impl Contexts {
         Self { folder: folder.join("cluster/contexts"), used: folder.join("cluster/context") }
     }
 
-    /// Their names, in order.
+    /// Returns the names of all contexts, sorted.
     pub(crate) fn names(&self) -> Result<Vec<String>, Failure> {
         let files = match fs::read_dir(&self.folder) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -63,7 +64,7 @@ impl Contexts {
         Ok(names)
     }
 
-    /// One of them.
+    /// Loads a context.
     pub(crate) fn get(&self, name: &str) -> Result<Context, Failure> {
         if name == DEFAULT {
             return Ok(Context::default());
@@ -71,23 +72,23 @@ impl Contexts {
         let path = self.folder.join(check(name)?);
         let text = read(&path)?.ok_or_else(|| self.missing(name))?;
         let damaged = |why: String| {
-            let failure = Failure::new("E0902", format!("the context `{name}` is damaged: {}", path.display())).cause(why);
-            failure.fix(format!("remove it, then make it again: cluster context rm --force {name}"))
+            let failure = Failure::new("E0902", format!("the context `{name}` is corrupt: {}", path.display())).cause(why);
+            failure.fix(format!("remove it, then create it again: cluster context rm --force {name}"))
         };
         let written: Written = serde_json::from_str(&text).map_err(|error| damaged(error.to_string()))?;
         let token = written.token.map(|token| token.parse::<AccessToken>()).transpose();
         Ok(Context { host: written.host.parse().map_err(damaged)?, token: token.map_err(|error| damaged(error.to_string()))? })
     }
 
-    /// Keeps a new one.
+    /// Saves a new context.
     pub(crate) fn create(&self, name: &str, context: &Context) -> Result<(), Failure> {
         let taken = |fix: &str| {
-            let failure = Failure::new(code::NAME_TAKEN, format!("there is a context `{name}` already")).exit(Exit::Conflict);
+            let failure = Failure::new(code::NAME_TAKEN, format!("a context named `{name}` already exists")).exit(Exit::Conflict);
             Err(failure.fix(fix).note("Nothing was changed."))
         };
         let path = self.folder.join(check(name)?);
         if name == DEFAULT {
-            return taken("take another name: this one is the daemon of this host");
+            return taken("choose another name: this one is reserved for the local daemon");
         }
         let written = Written { host: context.host.to_string(), token: context.token.as_ref().map(ToString::to_string) };
         let text = serde_json::to_string(&written).map_err(io::Error::other)?;
@@ -97,14 +98,15 @@ impl Contexts {
         }
     }
 
-    /// Removes one. That in use only by force: this host's daemon is in use then.
+    /// Removes a context. Removing the current one requires `force` and switches to the default
+    /// context.
     pub(crate) fn remove(&self, name: &str, force: bool) -> Result<(), Failure> {
         let used = self.used()?.as_deref() == Some(name);
         if name == DEFAULT || (used && !force) {
             let failure =
-                Failure::new(code::PRECONDITION, format!("the context `{name}` {}", if used { "is in use" } else { "is always there" }));
+                Failure::new(code::PRECONDITION, format!("the context `{name}` {}", if used { "is in use" } else { "is built in and cannot be removed" }));
             return Err(if used {
-                failure.fix(format!("use another one first: cluster context use {DEFAULT}     or: --force"))
+                failure.fix(format!("switch to another context first: cluster context use {DEFAULT}     or pass --force"))
             } else {
                 failure
             });
@@ -117,12 +119,12 @@ impl Contexts {
         if used { self.set_used(DEFAULT) } else { Ok(()) }
     }
 
-    /// The one that is used when nothing else is said, if somebody chose one.
+    /// Returns the name of the current context, or `None` if it is the default.
     pub(crate) fn used(&self) -> Result<Option<String>, Failure> {
         Ok(read(&self.used)?.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty() && name != DEFAULT))
     }
 
-    /// Chooses it. It may be damaged, but not missing.
+    /// Sets the current context. It must exist, but may be corrupt.
     pub(crate) fn set_used(&self, name: &str) -> Result<(), Failure> {
         if !self.names()?.iter().any(|known| known == name) {
             return Err(self.missing(name));
@@ -132,18 +134,18 @@ impl Contexts {
 
     fn missing(&self, name: &str) -> Failure {
         let failure = Failure::new(code::NOT_FOUND, format!("there is no context `{name}`")).exit(Exit::NotFound);
-        suggest::name(failure, name, self.names().unwrap_or_default(), "see all: cluster context ls")
+        suggest::name(failure, name, self.names().unwrap_or_default(), "list contexts: cluster context ls")
     }
 }
 
-/// A name is a file's, and a word on the command line.
+/// Checks that a name is safe as a file name and as a command-line argument.
 fn check(name: &str) -> Result<&str, Failure> {
     let letters = name.len() <= 64 && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
     if letters && name.starts_with(|c: char| c.is_ascii_alphanumeric()) {
         return Ok(name);
     }
     Err(Failure::usage(format!(
-        "`{name}` is no name of a context: use letters, digits, `-`, `_` and `.`, 64 at most, a letter or digit first"
+        "invalid context name `{name}`: use up to 64 letters, digits, `-`, `_` and `.`, starting with a letter or digit"
     )))
 }
 
@@ -151,7 +153,8 @@ fn failed(path: &Path) -> impl FnOnce(io::Error) -> Failure {
     move |error| Failure::new("E0902", format!("{}: {error}", path.display()))
 }
 
-/// The text of a file, if it is there. One that others may read or change is refused: whoever can, commands the cluster.
+/// Reads a file, or returns `None` if it does not exist. Rejects a file that other users can
+/// access, because it grants control of the cluster.
 fn read(path: &Path) -> Result<Option<String>, Failure> {
     let mut file = match fs::File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -159,9 +162,9 @@ fn read(path: &Path) -> Result<Option<String>, Failure> {
     };
     let mode = file.metadata().map_err(failed(path))?.permissions().mode() & 0o777;
     if mode & 0o077 != 0 {
-        let failure = Failure::new(code::DENIED, format!("{} is open to others (mode {mode:o})", path.display())).exit(Exit::Denied);
+        let failure = Failure::new(code::DENIED, format!("{} is accessible by other users (mode {mode:o})", path.display())).exit(Exit::Denied);
         return Err(failure
-            .cause("it may hold an access token, or lead you to another cluster")
+            .cause("they could read an access token from it, or redirect your commands to another cluster")
             .fix(format!("chmod 600 {}", path.display())));
     }
     let mut text = String::new();
@@ -169,7 +172,7 @@ fn read(path: &Path) -> Result<Option<String>, Failure> {
     Ok(Some(text))
 }
 
-/// Writes a file for its owner alone; `new`: only if there is none.
+/// Writes a file with mode 0600. With `new`, fails if the file exists.
 fn write(path: &Path, text: &str, new: bool) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(path))?;
     let mut options = fs::OpenOptions::new();

@@ -1,8 +1,9 @@
-//! Keys that leave a program running: what is typed goes to it, but for these in a row.
+//! Detach keys: a key sequence that disconnects from a process and leaves it running. All other
+//! input is forwarded to the process.
 
 use std::str::FromStr;
 
-/// Some keys in a row, as docker writes them: `ctrl-p,ctrl-q`.
+/// A key sequence in Docker's syntax, such as `ctrl-p,ctrl-q`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Keys(Vec<u8>);
 
@@ -16,14 +17,14 @@ impl FromStr for Keys {
             _ => None,
         };
         let keys: Option<Vec<u8>> = text.split(',').map(key).collect();
-        keys.map(Self).ok_or_else(|| format!("`{text}` is no list of keys such as ctrl-p,ctrl-q or ctrl-]"))
+        keys.map(Self).ok_or_else(|| format!("invalid key sequence `{text}`: use a value such as ctrl-p,ctrl-q or ctrl-]"))
     }
 }
 
-/// Looks for the keys in what is typed.
+/// Scans input for the detach sequence.
 pub(crate) struct Typed {
     keys: Keys,
-    /// A beginning of them, which nobody gets before the next key shows what it is.
+    /// Input that matches a prefix of the sequence. It is held back until the next key decides.
     held: Vec<u8>,
 }
 
@@ -32,7 +33,8 @@ impl Typed {
         Self { keys, held: Vec::new() }
     }
 
-    /// What goes on, and whether all of the keys were typed: then nothing behind them counts.
+    /// Returns the input to forward, and whether the sequence is complete. Input after the sequence
+    /// is discarded.
     pub(crate) fn pass(&mut self, typed: &[u8]) -> (Vec<u8>, bool) {
         let mut passed = Vec::with_capacity(typed.len());
         for byte in typed {
@@ -65,7 +67,8 @@ mod tests {
     }
 
     proptest! {
-        /// However the typed bytes are cut, the first place of the keys ends them, and all that is before it goes on.
+        /// However the input is chunked, the first occurrence of the sequence ends it, and
+        /// everything before that is forwarded.
         #[test]
         fn the_keys_are_found_wherever_they_are(typed in "[ab]{0,12}", keys in "[ab]{1,3}", cut in 1_usize..5) {
             let (mut watch, mut passed, mut found) = (Typed::new(Keys(keys.clone().into_bytes())), Vec::new(), false);

@@ -1,35 +1,37 @@
-//! What users of docker's client type, and what that is here: another name, or nothing yet. Asked for commands and flags that do not exist.
+//! Maps Docker's commands and flags to their equivalents here, or explains why there is none.
+//! Consulted only for commands and flags that do not exist.
 
-/// What a command of docker is here.
+/// The equivalent of a Docker command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Here {
-    /// The same under another name. Of several the first that the rest of the line fits is meant.
+    /// The same command under another name. If there are several entries, the first that accepts
+    /// the remaining arguments is used.
     As(&'static str),
-    /// Nothing: a sentence says so, and what to do instead.
+    /// There is no equivalent. The message explains this and suggests an alternative.
     Missing(&'static str),
 }
 
 use Here::{As, Missing};
 
-const CONTAINERS: Here = Missing("containers without a service are not supported yet: make a service with `cluster service create IMAGE`");
-const CONTEXTS: Here = Missing("a context is a file below ~/.config/cluster/contexts: copy it, open to its owner alone");
+const CONTAINERS: Here = Missing("this command does not manage standalone containers: create a service with `cluster service create IMAGE`");
+const CONTEXTS: Here = Missing("contexts are files in ~/.config/cluster/contexts: copy the file and keep its mode 0600");
 const PLUGINS: Here = Missing("plugins are not supported");
 
-/// The commands, by their first words. The longest that fits counts.
+/// Docker's commands, keyed by their leading words. The longest match wins.
 const COMMANDS: &[(&str, Here)] = &[
     ("swarm init", As("init")),
     ("swarm join", As("join")),
     ("swarm join-token", As("join-token")),
     ("swarm leave", As("leave")),
-    ("swarm ca", Missing("changing the cluster's root certificate is not supported yet")),
+    ("swarm ca", Missing("rotating the cluster's root CA certificate is not supported yet")),
     ("swarm unlock", As("unlock")),
     ("swarm unlock-key", As("unlock-key")),
     ("swarm update", As("update")),
-    ("swarm", Missing("what docker keeps under `swarm` stands at the top here: `cluster init`, `cluster join`, `cluster leave`")),
-    ("compose", Missing("the commands of compose are: cluster deploy, plan and down")),
-    ("volume update", Missing("a volume is not changed: its options are those that it was made with")),
+    ("swarm", Missing("Docker's `swarm` subcommands are top-level commands here: `cluster init`, `cluster join`, `cluster leave`")),
+    ("compose", Missing("for Compose files, use cluster deploy, plan and down")),
+    ("volume update", Missing("a volume's options cannot be changed after it is created")),
     ("plugin", PLUGINS),
-    ("context update", Missing("a context is not changed but made again: `cluster context rm NAME`, then `cluster context create`")),
+    ("context update", Missing("a context cannot be updated: run `cluster context rm NAME`, then `cluster context create`")),
     ("context export", CONTEXTS),
     ("context import", CONTEXTS),
     ("service exec", As("exec")),
@@ -38,10 +40,10 @@ const COMMANDS: &[(&str, Here)] = &[
     ("service attach", As("attach")),
     ("container cp", As("cp")),
     ("container stats", As("stats")),
-    ("container top", Missing("the processes of a container are seen from inside: `cluster exec NAME ps`")),
-    ("events", Missing("a stream of events is not supported yet: `cluster service ps NAME` lists what happened to a service")),
+    ("container top", Missing("list a container's processes from inside it: `cluster exec NAME ps`")),
+    ("events", Missing("use `cluster events`, or `cluster service ps NAME` for the task history of a service")),
     ("buildx build", As("image build")),
-    ("buildx", Missing("images are built with `cluster image build`, for the platform of the host")),
+    ("buildx", Missing("build images with `cluster image build`, which builds for the host's platform")),
     ("build", As("image build")),
     ("push", As("image push")),
     ("save", As("image save")),
@@ -51,19 +53,19 @@ const COMMANDS: &[(&str, Here)] = &[
     ("buildx du", As("system df")),
     (
         "network connect",
-        Missing("a service takes part in networks, not a container: `cluster service update --network-add NETWORK SERVICE`"),
+        Missing("networks are attached to services, not containers: `cluster service update --network-add NETWORK SERVICE`"),
     ),
     (
         "network disconnect",
-        Missing("a service takes part in networks, not a container: `cluster service update --network-rm NETWORK SERVICE`"),
+        Missing("networks are attached to services, not containers: `cluster service update --network-rm NETWORK SERVICE`"),
     ),
     ("network prune", Missing("removing all unused networks is not supported yet: `cluster network rm NAME` removes one")),
     ("container ls", As("node ps")),
     ("container logs", As("service logs")),
     ("container", CONTAINERS),
     ("start", CONTAINERS),
-    ("stop", Missing("a service is stopped by having no tasks: `cluster service scale NAME=0`")),
-    ("kill", Missing("a service is stopped by having no tasks: `cluster service scale NAME=0`")),
+    ("stop", Missing("to stop a service, scale it to zero: `cluster service scale NAME=0`")),
+    ("kill", Missing("to stop a service, scale it to zero: `cluster service scale NAME=0`")),
     ("run", As("service create")),
     ("run", CONTAINERS),
     ("ps", As("service ps")),
@@ -82,47 +84,49 @@ const COMMANDS: &[(&str, Here)] = &[
     ("system info", As("status")),
     (
         "system prune",
-        Missing("`cluster image prune` removes images that nothing uses; containers that nobody needs are removed by themselves"),
+        Missing("`cluster image prune` removes unused images; unneeded containers are removed automatically"),
     ),
-    ("system", Missing("`cluster status` shows this host and its cluster")),
+    ("system", Missing("`cluster status` shows the status of this host and its cluster")),
     ("version", As("--version")),
 ];
 
-/// The flags that docker's commands have and ours do not. Those of services and networks are in `spec/refused.rs`.
+/// Docker flags that are not supported, with the reason. Those for services and networks are in
+/// `spec/unsupported.rs`.
 const FLAGS: &[(&str, &str, &str)] = &[
-    ("init", "--availability", "give it afterwards: `cluster node update --availability drain self`"),
-    ("init", "--cert-expiry", "the time that certificates hold cannot be changed yet"),
-    ("init", "--data-path-addr", "containers' traffic takes the way of --advertise-addr"),
-    ("init", "--dispatcher-heartbeat", "the managers choose the heartbeat by the number of nodes"),
-    ("init", "--external-ca", "certificates of another authority are not supported yet"),
-    ("init", "--force-new-cluster", "a cluster whose managers are lost goes on with `cluster recover`"),
-    ("init", "--listen-addr", "it is the daemon's: `cluster daemon --listen-addr ADDRESS:PORT`"),
-    ("init", "--max-snapshots", "old snapshots are removed by themselves"),
-    ("init", "--snapshot-interval", "the managers choose when to make a snapshot"),
-    ("init", "--task-history-limit", "how many ended tasks are kept cannot be changed yet"),
-    ("update", "--cert-expiry", "the time that certificates hold cannot be changed yet"),
-    ("update", "--dispatcher-heartbeat", "the managers choose the heartbeat by the number of nodes"),
-    ("update", "--external-ca", "certificates of another authority are not supported yet"),
-    ("update", "--max-snapshots", "old snapshots are removed by themselves"),
-    ("update", "--snapshot-interval", "the managers choose when to make a snapshot"),
-    ("update", "--task-history-limit", "how many ended tasks are kept cannot be changed yet"),
-    ("join", "--availability", "give it afterwards, on a manager: `cluster node update --availability drain HOSTNAME`"),
-    ("join", "--data-path-addr", "containers' traffic takes the way of --advertise-addr"),
-    ("join", "--listen-addr", "it is the daemon's: `cluster daemon --listen-addr ADDRESS:PORT`"),
-    ("stats", "--all", "a container that does not run uses nothing"),
-    ("service logs", "--details", "labels and variables, which log options add to lines, are not supported yet"),
-    ("logs", "--details", "labels and variables, which log options add to lines, are not supported yet"),
-    ("service logs", "--no-resolve", "lines with ids instead of names are not supported: `--raw` leaves both out"),
-    ("service ps", "--no-resolve", "ids instead of names are not supported here: `--format json` has both"),
-    ("node ps", "--no-resolve", "ids instead of names are not supported here: `--format json` has both"),
-    ("context create", "--description", "contexts have a name and nothing more to say"),
-    ("context create", "--docker", "the address has a flag of its own: `--host ssh://USER@HOST`"),
-    ("image pull", "--platform", "an image is pulled for the platform of its host"),
-    ("image pull", "--all-tags", "tags are pulled one by one"),
-    ("image rm", "--force", "an image that containers use stays; all others are removed without it"),
+    ("init", "--availability", "set it afterwards: `cluster node update --availability drain self`"),
+    ("init", "--cert-expiry", "the lifetime of node certificates is not configurable yet"),
+    ("init", "--data-path-addr", "container traffic uses the address given with --advertise-addr"),
+    ("init", "--dispatcher-heartbeat", "the managers derive the heartbeat period from the number of nodes"),
+    ("init", "--external-ca", "external CAs are not supported yet"),
+    ("init", "--force-new-cluster", "to recover a cluster that has lost its managers, use `cluster recover`"),
+    ("init", "--listen-addr", "set it on the daemon: `cluster daemon --listen-addr ADDRESS:PORT`"),
+    ("init", "--max-snapshots", "old snapshots are removed automatically"),
+    ("init", "--snapshot-interval", "the managers take snapshots automatically"),
+    ("init", "--task-history-limit", "the task history limit is not configurable yet"),
+    ("update", "--cert-expiry", "the lifetime of node certificates is not configurable yet"),
+    ("update", "--dispatcher-heartbeat", "the managers derive the heartbeat period from the number of nodes"),
+    ("update", "--external-ca", "external CAs are not supported yet"),
+    ("update", "--max-snapshots", "old snapshots are removed automatically"),
+    ("update", "--snapshot-interval", "the managers take snapshots automatically"),
+    ("update", "--task-history-limit", "the task history limit is not configurable yet"),
+    ("join", "--availability", "set it afterwards, on a manager: `cluster node update --availability drain HOSTNAME`"),
+    ("join", "--data-path-addr", "container traffic uses the address given with --advertise-addr"),
+    ("join", "--listen-addr", "set it on the daemon: `cluster daemon --listen-addr ADDRESS:PORT`"),
+    ("stats", "--all", "stopped containers have no resource usage to show"),
+    ("service logs", "--details", "showing the labels and environment variables that log options add is not supported yet"),
+    ("logs", "--details", "showing the labels and environment variables that log options add is not supported yet"),
+    ("service logs", "--no-resolve", "showing IDs instead of names is not supported: `--raw` omits both"),
+    ("service ps", "--no-resolve", "showing IDs instead of names is not supported: `--format json` includes both"),
+    ("node ps", "--no-resolve", "showing IDs instead of names is not supported: `--format json` includes both"),
+    ("context create", "--description", "contexts do not have descriptions"),
+    ("context create", "--docker", "set the address with `--host ssh://USER@HOST`"),
+    ("image pull", "--platform", "images are always pulled for the host's platform"),
+    ("image pull", "--all-tags", "pull each tag separately"),
+    ("image rm", "--force", "images in use by containers cannot be removed; other images do not need --force"),
 ];
 
-/// What a line that begins with these words is here: the entries of the longest beginning that docker has.
+/// Returns the length of the longest prefix of `words` that is a Docker command, and that command's
+/// equivalents.
 pub(crate) fn command(words: &[&str]) -> (usize, Vec<Here>) {
     let of = |count: usize| {
         let path = words.get(..count)?.join(" ");
@@ -132,7 +136,7 @@ pub(crate) fn command(words: &[&str]) -> (usize, Vec<Here>) {
     of(2).or_else(|| of(1)).unwrap_or_default()
 }
 
-/// Why a command does not have a flag of docker's.
+/// Returns the reason why `command` does not support Docker's `flag`.
 pub(crate) fn flag(command: &str, flag: &str) -> Option<&'static str> {
     FLAGS.iter().find(|(of, known, _)| (*of, *known) == (command, flag)).map(|(.., why)| *why)
 }

@@ -1,4 +1,5 @@
-//! A command line as it was typed, to be mended and judged by the parser itself: what is proposed to a user is accepted.
+//! An editable command line. A suggested correction is run through the real parser, so that only
+//! valid commands are proposed to the user.
 
 use std::fmt;
 
@@ -8,27 +9,28 @@ use cluster_client::Failure;
 
 use crate::arguments::Arguments;
 
-/// The words and flags behind the program's name.
+/// The arguments after the program name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Line(pub(crate) Vec<String>);
 
-/// What comes of a line.
+/// The result of parsing a command line.
 pub(crate) enum Verdict {
-    /// It is understood.
+    /// The command line is valid.
     Good,
-    /// It is understood, and asks for what is not there yet.
+    /// The command line parses, but uses an unsupported feature.
     Refused(Failure),
-    /// It is not understood.
+    /// The command line does not parse.
     Wrong(Box<clap::Error>),
 }
 
 impl Line {
-    /// The line of this process.
+    /// Returns the command line of this process.
     pub(crate) fn own() -> Self {
         Self(std::env::args().skip(1).collect())
     }
 
-    /// Where the words stand that may name a command: those before the command's own flags.
+    /// Returns the indexes of the arguments that may name a command, which are those before the
+    /// command's own flags.
     pub(crate) fn places(&self) -> Vec<usize> {
         let mut places = Vec::new();
         let mut arguments = self.0.iter().enumerate();
@@ -43,12 +45,12 @@ impl Line {
         places
     }
 
-    /// Those words.
+    /// Returns the arguments that may name a command.
     pub(crate) fn words(&self) -> Vec<&str> {
         self.places().into_iter().filter_map(|place| self.0.get(place)).map(String::as_str).collect()
     }
 
-    /// The command that the words name, as far as they do, and how many of them.
+    /// Returns the deepest command that the leading words name, and its path.
     pub(crate) fn command(&self) -> (Command, Vec<String>) {
         let mut command = Arguments::command();
         command.build();
@@ -61,7 +63,7 @@ impl Line {
         (command, path)
     }
 
-    /// The line with other words in place of its first `count`. All else stays, in its order.
+    /// Replaces the first `count` command words with `path`. All other arguments keep their order.
     pub(crate) fn renamed(&self, count: usize, path: &[&str]) -> Self {
         let places = self.places();
         let gone = places.get(..count).unwrap_or(&places);
@@ -78,13 +80,13 @@ impl Line {
         Self(line)
     }
 
-    /// The line with another flag; its value, behind `=`, stays.
+    /// Renames a flag, keeping any value after `=`.
     pub(crate) fn with_flag(&self, old: &str, new: &str) -> Self {
         let is_old = |argument: &str| argument.strip_prefix(old).filter(|rest| rest.is_empty() || rest.starts_with('=')).map(str::to_owned);
         Self(self.0.iter().map(|argument| is_old(argument).map_or_else(|| argument.clone(), |rest| format!("{new}{rest}"))).collect())
     }
 
-    /// What the parser makes of it.
+    /// Runs the command line through the parser.
     pub(crate) fn judge(&self) -> Verdict {
         match Arguments::try_parse_from(std::iter::once("cluster").chain(self.0.iter().map(String::as_str))) {
             Ok(arguments) => arguments.check().map_or_else(Verdict::Refused, |()| Verdict::Good),
@@ -94,7 +96,7 @@ impl Line {
     }
 }
 
-/// As a shell reads it back.
+/// Formats the command line with shell quoting.
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("cluster")?;

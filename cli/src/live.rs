@@ -1,4 +1,4 @@
-//! A table that is shown again and again in the place of the last one, for as long as somebody looks.
+//! A table that refreshes in place until the user interrupts it.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use cluster_client::{Exit, Failure, Look, Picture};
 use crate::print;
 use crate::render::plain::plain;
 
-/// Shows one picture after the other.
+/// Redraws the table with a new sample every `period`.
 pub(crate) async fn watch(mut look: Look<'_>, period: Duration, text: impl Fn(&Picture) -> String) -> Result<(), Failure> {
     let mut shown = String::new();
     loop {
@@ -16,31 +16,33 @@ pub(crate) async fn watch(mut look: Look<'_>, period: Duration, text: impl Fn(&P
                 shown = text(&picture);
                 redraw(&shown, &picture.warnings)?;
             }
-            // A leader is found again in a moment. What was shown last stays, and is said to be old.
-            Err(failure) if failure.exit == Exit::Unavailable => redraw(&shown, &[format!("this is old: {}", failure.what)])?,
+            // A new leader is usually elected quickly, so keep the last table and mark it as stale.
+            Err(failure) if failure.exit == Exit::Unavailable => redraw(&shown, &[format!("showing stale data: {}", failure.what)])?,
             Err(failure) => return Err(failure),
         }
         tokio::time::sleep(period).await;
     }
 }
 
-/// Says who is not in a picture. After the table, where it is read.
+/// Prints a sample's warnings about missing nodes. Call it after the table, where they will be
+/// noticed.
 pub(crate) fn warn(picture: &Picture) {
     picture.warnings.iter().for_each(|warning| print::words(&format!("warning: {warning}")));
 }
 
-/// Shows a text where the last one was.
+/// Draws the table over the previous one.
 fn redraw(table: &str, warnings: &[String]) -> Result<(), Failure> {
     let size = terminal_size::terminal_size_of(std::io::stdout());
     let (width, height) = size.map_or((usize::MAX, usize::MAX), |(width, height)| (width.0.into(), height.0.into()));
-    // To the upper left; each line takes the place of an old one, and nothing is left below.
+    // Move to the top left, overwrite each old line, and clear the rest of the screen.
     print::data(&format!("\x1b[H{}\x1b[K\n\x1b[J", fit(table, warnings, width, height).join("\x1b[K\n")))
 }
 
-/// As much as a terminal has room for. What is wrong is in it in any case, and how much is not.
+/// Truncates the table to the terminal's size. The warnings and the number of omitted rows are
+/// always included.
 fn fit(table: &str, warnings: &[String], width: usize, height: usize) -> Vec<String> {
     let warnings = warnings.iter().map(|warning| format!("warning: {}", plain(warning)));
-    // The cursor stands on the last line.
+    // The last line is reserved for the cursor.
     let room = height.saturating_sub(warnings.len() + 1);
     let mut lines: Vec<String> = table.lines().map(str::to_owned).collect();
     if lines.len() > room {
@@ -59,6 +61,6 @@ mod tests {
     fn a_terminal_gets_what_it_has_room_for() {
         let warnings = ["w1 is not connected".to_owned()];
         assert_eq!(fit("NAME\nweb\napi\n", &warnings, 80, 5), ["NAME", "web", "api", "warning: w1 is not connected"]);
-        assert_eq!(fit("NAME\nweb\napi\n", &[], 3, 3), ["NAM", "… 2"], "web and api have no room");
+        assert_eq!(fit("NAME\nweb\napi\n", &[], 3, 3), ["NAM", "… 2"], "web and api do not fit");
     }
 }

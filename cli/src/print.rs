@@ -1,4 +1,5 @@
-//! Writing: data to stdout, words to stderr. A reader that went away (`| head`) ends the program without a word.
+//! Output: data goes to stdout and status messages go to stderr. A closed pipe (`| head`) ends the
+//! program silently.
 
 use std::io::Write;
 
@@ -8,44 +9,44 @@ use crate::render::error;
 use crate::render::paint::Paint;
 use crate::render::plain::plain;
 
-/// Data.
+/// Writes text to stdout.
 pub(crate) fn data(text: &str) -> Result<(), Failure> {
     bytes(text.as_bytes())
 }
 
-/// Data as it is.
+/// Writes raw bytes to stdout.
 pub(crate) fn bytes(bytes: &[u8]) -> Result<(), Failure> {
     let mut stdout = std::io::stdout().lock();
     stdout.write_all(bytes).and_then(|()| stdout.flush()).map_err(broken)
 }
 
-/// What a write to stdout that failed means: a closed pipe is no error.
+/// Converts an error from writing to stdout. A closed pipe becomes a silent, successful exit.
 pub(crate) fn broken(error: std::io::Error) -> Failure {
     if error.kind() == std::io::ErrorKind::BrokenPipe {
         Failure::usage(String::new()).exit(Exit::Done)
     } else {
-        Failure::new("E0902", format!("the output cannot be written: {error}"))
+        Failure::new("E0902", format!("cannot write the output: {error}"))
     }
 }
 
-/// Lines for people, made safe.
+/// Writes status lines to stderr, escaping control characters.
 pub(crate) fn words(text: &str) {
     text.lines().for_each(|line| raw_words(&plain(line)));
 }
 
-/// Why a command failed.
+/// Writes an error to stderr.
 pub(crate) fn failure(failure: &Failure) {
     raw_words(error::error(failure, Paint::stderr()).trim_end());
 }
 
-/// A question; its answer is read on the same line.
+/// Writes a prompt to stderr, without a newline.
 pub(crate) fn prompt(question: &str) {
-    // Nobody is left to be asked when stderr is gone: the answer is missing then, too.
+    // If stderr is closed, no user is there to answer, and reading the answer fails too.
     let _ = write!(std::io::stderr().lock(), "{question}");
 }
 
-/// A line for people that is safe already.
+/// Writes a line that is already escaped to stderr.
 pub(crate) fn raw_words(line: &str) {
-    // Nobody is left to be told when stderr is gone.
+    // A failure to write to stderr cannot be reported anywhere.
     let _ = writeln!(std::io::stderr().lock(), "{line}");
 }

@@ -1,4 +1,4 @@
-//! What is printed, and how: pure functions from what is known to text, tested by snapshots.
+//! Output formatting: pure functions from data to text, covered by snapshot tests.
 
 pub(crate) mod age;
 pub(crate) mod error;

@@ -1,7 +1,9 @@
-//! Setup: a machine becomes a host of a cluster, or stops to be one. `node add`, `init HOST` and `uninstall` have it done.
+//! Host setup over ssh: installs a machine as a node of a cluster, or uninstalls it. Used by
+//! `node add`, `init HOST` and `uninstall`.
 //!
-//! The caller's end is a `Link`: one ssh that carries this very program there and then speaks with it. The machine's end is [`there`]: it checks,
-//! changes and undoes. What was begun and not said to be kept is undone when the caller is gone.
+//! The local side is a `SetupSession`: one ssh connection that uploads this binary, starts it and
+//! sends it requests. The remote side is [`remote`], which checks the host, changes it and rolls
+//! back. Changes that were not confirmed are rolled back when the connection closes.
 
 mod begun;
 mod check;
@@ -26,41 +28,42 @@ pub(crate) use service::stop_containers;
 pub(crate) use startup::SLOW_START;
 pub(crate) use successor::{Running, Successor};
 
-/// Where the program belongs.
+/// The path at which the binary is installed.
 const PROGRAM: &str = "/usr/bin/cluster";
-/// The program as it came, until it is put there.
+/// The path of the uploaded binary until it is installed.
 const FRESH: &str = "/usr/bin/.cluster-new";
 
-/// What the caller wants.
+/// A request to the remote side.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Ask {
-    /// Whether the machine could take part. Nothing is changed.
+    /// Checks whether the host can become a node, without changing anything.
     Check(Part, Via),
-    /// It takes part: program, unit, daemon, cluster.
+    /// Installs the binary and the systemd unit, starts the daemon, and creates or joins the
+    /// cluster.
     Enter(Part, Via),
-    /// Reverts what was begun.
+    /// Rolls back the changes made so far.
     Undo,
-    /// All is well: nothing of it is to be undone.
+    /// Confirms the changes, so that they are no longer rolled back.
     Keep,
-    /// Everything goes but volumes.
+    /// Uninstalls everything except volumes.
     Remove {
-        /// Whatever the cluster says, or when it cannot be asked.
+        /// Whether to continue even if the cluster objects or is unreachable.
         force: bool,
     },
 }
 
-/// The machine's part in a cluster.
+/// Whether the host creates a cluster or joins one.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Part {
-    /// The first manager of a new one.
+    /// The host becomes the first manager of a new cluster.
     First(First),
-    /// A further node.
+    /// The host joins an existing cluster.
     Further {
-        /// The cluster's id.
+        /// The cluster's ID.
         cluster: String,
-        /// Its role is in it.
+        /// The join token, which determines the node's role.
         token: String,
-        /// Of a manager.
+        /// The address of a manager.
         address: String,
         /// The address that other nodes reach this one at. It is chosen automatically if empty.
         advertise: String,
@@ -69,7 +72,7 @@ pub(crate) enum Part {
     },
 }
 
-/// How ssh reached the machine.
+/// The address by which ssh reached the host.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Via {
     /// The host in `USER@HOST`.
@@ -77,7 +80,7 @@ pub(crate) struct Via {
     is_default_port: bool,
 }
 
-/// A new cluster, as `init` has it. What is empty or zero is filled in.
+/// The settings of a new cluster, as given to `init`. Empty or zero values get defaults.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct First {
     pub(crate) name: String,
@@ -89,16 +92,16 @@ pub(crate) struct First {
     pub(crate) autolock: bool,
 }
 
-/// What the machine answers.
+/// A response from the remote side.
 #[derive(Debug, Serialize, Deserialize)]
 enum Told {
-    /// More is to come.
+    /// A progress line. More responses follow.
     Line(Line),
     Done(Standing),
     Failed(Refusal),
 }
 
-/// A failure on its way.
+/// The serialized form of a [`Failure`].
 #[derive(Debug, Serialize, Deserialize)]
 struct Refusal {
     code: String,
@@ -108,7 +111,7 @@ struct Refusal {
     note: Option<String>,
 }
 
-/// A check that was made, or a step.
+/// The result of one check or step.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Line {
     pub(crate) word: Word,
@@ -116,7 +119,7 @@ pub(crate) struct Line {
     pub(crate) result: String,
 }
 
-/// What came of it.
+/// The status of a check or step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Word {
     Ok,
@@ -125,24 +128,25 @@ pub(crate) enum Word {
     Fail,
 }
 
-/// Where the machine stands.
+/// A host's cluster membership.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Standing {
     pub(crate) hostname: String,
-    /// Empty while it is no node.
+    /// The node ID, or empty if the host is not a node.
     pub(crate) node: String,
-    /// Whether nothing was left to do.
+    /// Whether the host was already a member, so that nothing had to be done.
     pub(crate) was_member: bool,
-    /// Of a first manager: what `init` says.
+    /// The cluster's name. This and the next two fields are what `init` reports for a first
+    /// manager.
     pub(crate) cluster: String,
     pub(crate) address: String,
     pub(crate) reason: String,
-    /// With autolock.
+    /// The unlock key, if autolock is enabled.
     #[serde(default)]
     pub(crate) unlock_key: String,
 }
 
-/// Hears of each line.
+/// A callback that receives each progress line.
 type Tell<'a> = &'a (dyn Fn(Line) + Send + Sync);
 
 impl Line {
@@ -150,7 +154,8 @@ impl Line {
         Self { word, check: check.to_owned(), result: result.into() }
     }
 
-    /// `  ok    clock        12 ms apart`, with the machine's name before the check where there are several.
+    /// Formats the line, such as `  ok    clock        12 ms apart`. `machine` is a prefix that
+    /// names the host when there are several.
     pub(crate) fn text(&self, machine: &str) -> String {
         let word = match self.word {
             Word::Ok => "ok",

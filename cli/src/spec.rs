@@ -1,5 +1,5 @@
-//! From command-line flags to a service's spec: docker's flags and syntaxes. Whether the spec makes sense is the server's to judge; here
-//! only what cannot be read is refused, and what docker has and `cluster` does not have yet.
+//! Builds a service spec from Docker-compatible command-line flags. The server validates the spec;
+//! this module rejects only syntax errors and Docker flags that are not supported yet.
 
 pub(crate) mod bounds;
 pub(crate) mod container;

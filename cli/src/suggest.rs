@@ -1,5 +1,6 @@
-//! What was perhaps meant: for names that do not exist, and for commands and flags across all levels (`servce sacle` is `service scale`). A
-//! line that is proposed has all that was typed, and the parser takes it.
+//! "Did you mean" suggestions for unknown commands and flags, at every level (`servce sacle`
+//! becomes `service scale`). A suggested command line keeps all other arguments and is accepted by
+//! the parser.
 
 use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -9,10 +10,11 @@ use cluster_client::suggest::{LIKE, alike, like};
 use crate::docker::{self, Here};
 use crate::line::{Line, Verdict};
 
-/// A verb whose noun was left out must be this like: `login` is not `service logs`.
+/// The minimum similarity for a subcommand typed without its parent. It is high enough that `login`
+/// does not suggest `service logs`.
 const VERB: f64 = 0.9;
 
-/// What is said of a line that names a command or flag that does not exist; nothing of other mistakes.
+/// Returns the error for an unknown command or flag, or `None` for other parse errors.
 pub(crate) fn line(line: &Line, error: &clap::Error) -> Option<Failure> {
     let (command, path) = line.command();
     let incomplete = path.is_empty() || command.has_subcommands();
@@ -27,7 +29,7 @@ pub(crate) fn line(line: &Line, error: &clap::Error) -> Option<Failure> {
     }
 }
 
-/// The failure for a command that does not exist. The first `known` words are commands.
+/// Returns the error for an unknown command. The first `known` words are valid commands.
 fn unknown(line: &Line, within: &Command, known: usize) -> Failure {
     let words = line.words();
     let typed = words.get(..=known).unwrap_or(&words).join(" ");
@@ -60,39 +62,40 @@ fn unknown(line: &Line, within: &Command, known: usize) -> Failure {
         }
     }
     let help = [line.command().1, vec!["--help".to_owned()]].concat();
-    let what = if within.has_subcommands() { "its commands" } else { "all commands" };
+    let what = if within.has_subcommands() { "its subcommands" } else { "all commands" };
     let what = if known == 0 { "all commands" } else { what };
-    Failure::usage(format!("no command \"{typed}\"")).fix(format!("see {what}: {}", Line(help)))
+    Failure::usage(format!("unknown command \"{typed}\"")).fix(format!("list {what}: {}", Line(help)))
 }
 
-/// The failure for a command that is another one of docker's: `update` changes the cluster here, and there what runs.
+/// Returns the error for a command that has another meaning in Docker. For example, `update`
+/// changes the cluster here but a container there.
 fn elsewhere(line: &Line) -> Option<Failure> {
     let words = line.words();
     let (count, here) = docker::command(&words);
     here.into_iter().find_map(|here| {
         let Here::As(path) = here else { return None };
         let meant = line.renamed(count, &path.split(' ').collect::<Vec<_>>());
-        let what = format!("`cluster {}` is not for that. Did you mean \"{path}\"?", words.join(" "));
+        let what = format!("`cluster {}` does not take these arguments. Did you mean \"{path}\"?", words.join(" "));
         matches!(meant.judge(), Verdict::Good).then(|| Failure::usage(what).fix(meant.to_string()))
     })
 }
 
 fn proposed(typed: &str, path: &str, line: &Line) -> Failure {
-    Failure::usage(format!("no command \"{typed}\". Did you mean \"{path}\"?")).fix(line.to_string())
+    Failure::usage(format!("unknown command \"{typed}\". Did you mean \"{path}\"?")).fix(line.to_string())
 }
 
-/// The failure for a flag that a command does not have.
+/// Returns the error for an unknown flag or an unexpected argument.
 fn unknown_flag(line: &Line, command: &Command, path: &str, flag: &str) -> Failure {
     let name = format!("cluster {path}");
-    let (name, help) = (name.trim_end(), format!("see its flags: {} --help", name.trim_end()));
+    let (name, help) = (name.trim_end(), format!("see its usage: {} --help", name.trim_end()));
     if let Some(why) = docker::flag(path, flag) {
         return Failure::usage(format!("{flag}: {why}")).note("Nothing was changed.");
     }
     if flag.parse::<f64>().is_ok() {
-        return Failure::usage(format!("{flag}: a number below 0 has no meaning here")).fix(help);
+        return Failure::usage(format!("{flag}: negative numbers are not allowed here")).fix(help);
     }
     if !flag.starts_with('-') {
-        return Failure::usage(format!("`{name}` has no place for `{flag}`")).fix(help);
+        return Failure::usage(format!("unexpected argument `{flag}` for `{name}`")).fix(help);
     }
     let visible = command.get_arguments().filter(|flag| !flag.is_hide_set()).filter_map(|flag| flag.get_long());
     for close in like(flag.trim_start_matches('-'), visible) {
@@ -105,12 +108,13 @@ fn unknown_flag(line: &Line, command: &Command, path: &str, flag: &str) -> Failu
     Failure::usage(format!("`{name}` has no flag {flag}")).fix(help)
 }
 
-/// Whether the path is one that the words spell, word for word, and not a verb whose noun was left out.
+/// Returns whether the typed words match the whole path, rather than only a subcommand whose parent
+/// was omitted.
 fn spelled(words: &[&str], path: &[&str]) -> bool {
     words.len() >= path.len() && words.iter().zip(path).all(|(word, part)| alike(word, part) >= LIKE)
 }
 
-/// The commands that were perhaps meant, the likest first.
+/// Returns the commands that the user may have meant, best match first.
 fn meant(words: &[&str]) -> Vec<Vec<String>> {
     let root = <crate::arguments::Arguments as clap::CommandFactory>::command();
     let paths = paths(&root);
@@ -118,7 +122,8 @@ fn meant(words: &[&str]) -> Vec<Vec<String>> {
         paths.iter().filter_map(|path| Some((path.len(), likeness(words, path)?, path))).collect();
     // A longer path explains more of what was typed.
     found.sort_by(|a, b| b.0.cmp(&a.0).then(b.1.total_cmp(&a.1)));
-    // A word that is no noun may be a verb whose noun was left out: `scal web=5`. Of nouns that have the verb, the service is what most mean.
+    // A word that is not a top-level command may be a subcommand without its parent, as in
+    // `scal web=5`. If several parents have it, `service` is the most likely.
     let noun = |word: &str| paths.iter().any(|path| path.len() == 1 && path[0] == word);
     let first = words.first().filter(|word| !noun(word));
     let verb = |path: &&Vec<String>| path.len() == 2 && first.is_some_and(|word| alike(word, &path[1]) >= VERB);
@@ -127,19 +132,19 @@ fn meant(words: &[&str]) -> Vec<Vec<String>> {
     found.into_iter().map(|(.., path)| path).chain(verbs).cloned().collect()
 }
 
-/// The mean likeness of the words with a path, when every one is like enough.
+/// Returns the mean similarity of `words` to `path`, if every word is similar enough.
 fn likeness(words: &[&str], path: &[String]) -> Option<f64> {
     if words.len() < path.len() {
         return None;
     }
     let each: Vec<f64> = words.iter().zip(path).map(|(word, part)| alike(word, part)).collect();
     let all = each.iter().all(|likeness| *likeness >= LIKE);
-    #[expect(clippy::cast_precision_loss, reason = "a path has a few words")]
+    #[expect(clippy::cast_precision_loss, reason = "a path has only a few words")]
     let mean = each.iter().sum::<f64>() / each.len() as f64;
     all.then_some(mean)
 }
 
-/// Every command as its words, one and two levels deep. Nobody means a benchmark by accident.
+/// Returns the paths of all commands, up to two levels deep. Benchmarks are never suggested.
 fn paths(root: &Command) -> Vec<Vec<String>> {
     let mut paths = Vec::new();
     for noun in root.get_subcommands().filter(|noun| !["help", "bench"].contains(&noun.get_name())) {

@@ -1,4 +1,5 @@
-//! Where the commands go. A flag counts first, then the environment, then the context in use; else it is the daemon of this host.
+//! Selects the cluster that commands are sent to. The order of precedence is flags, environment
+//! variables, the current context, and finally the local daemon.
 
 use std::path::Path;
 
@@ -12,22 +13,22 @@ use cluster_types::token::InvalidToken;
 
 use crate::contexts::{Context, Contexts, DEFAULT};
 
-/// What was said of where a command goes.
+/// The target that the user selected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Said {
-    /// There.
+    /// An explicit address.
     Host(Host),
-    /// Where the context of that name is.
+    /// A named context.
     Context(String),
-    /// Nothing: the context in use counts.
+    /// Nothing was specified, so the current context is used.
     Nothing,
 }
 
 impl Said {
-    /// By the flags, or else by the environment.
+    /// Reads the selection from the flags, or else from the environment.
     pub(crate) fn by(host: Option<Host>, context: Option<String>, set: impl Fn(&str) -> Option<String>) -> Result<Self, Failure> {
         match (host, context) {
-            (Some(_), Some(_)) => Err(Failure::usage("-H and --context both say where the command goes: leave one of them out")),
+            (Some(_), Some(_)) => Err(Failure::usage("-H and --context cannot be used together")),
             (Some(host), None) => Ok(Self::Host(host)),
             (None, Some(name)) => Ok(Self::Context(name)),
             (None, None) => match (set("CLUSTER_HOST"), set("CLUSTER_CONTEXT")) {
@@ -38,19 +39,19 @@ impl Said {
         }
     }
 
-    /// The context that it means; none when it names a host.
+    /// Returns the name of the selected context, or `None` if an address was given.
     pub(crate) fn context(&self) -> Result<Option<String>, Failure> {
         match self {
             Self::Host(_) => Ok(None),
             Self::Context(name) => Ok(Some(name.clone())),
-            // Who has no home has no contexts.
+            // A user without a home directory has no contexts.
             Self::Nothing => {
                 Ok(Some(Contexts::own().ok().map(|contexts| contexts.used()).transpose()?.flatten().unwrap_or_else(|| DEFAULT.to_owned())))
             }
         }
     }
 
-    /// The place, with what a port asks for.
+    /// Resolves the address, and loads the credentials if it is a manager's port.
     pub(crate) fn target(self, identity: Option<&Path>) -> Result<Target, Failure> {
         let name = self.context()?.filter(|name| name != DEFAULT);
         let Context { host, token } = match (self, &name) {
@@ -67,28 +68,29 @@ impl Said {
     }
 }
 
-/// A variable of the environment; an empty one is as good as none.
+/// Returns an environment variable, treating an empty value as unset.
 pub(crate) fn environment(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// Reads an access token. One that was cut off in copying is the usual mistake.
+/// Parses an access token. The usual error is a token that was truncated when it was copied.
 pub(crate) fn access_token(text: &str) -> Result<AccessToken, Failure> {
     text.parse().map_err(|error: InvalidToken| Failure::new(code::TOKEN, error.to_string()).exit(Exit::Denied))
 }
 
-/// The credentials of the node whose data directory it is.
+/// Loads a node's credentials from its data directory.
 fn credentials(directory: &Path) -> Result<Credentials, Failure> {
     let failure = |cause: String| {
         Failure::new("E0107", format!("no credentials in {}", directory.display()))
             .exit(Exit::Denied)
             .cause(cause)
-            .fix("a manager's port wants an access token (CLUSTER_TOKEN, or a context that has one: cluster context create --help)")
-            .fix("or a manager's certificate: --identity DATA-DIR of a daemon that is a manager (or CLUSTER_IDENTITY)")
+            .fix("to connect to a manager's port, use an access token (CLUSTER_TOKEN, or a \
+             context with a token: cluster context create --help)")
+            .fix("or use a manager's certificate: pass its data directory with --identity DATA-DIR (or CLUSTER_IDENTITY)")
     };
     let stored = Keyring::open(directory).and_then(|keyring| IdentityStore::new(directory, &keyring).load());
     let stored = stored.map_err(|error| failure(error.to_string()))?;
-    let stored = stored.ok_or_else(|| failure("there is no identity.json: that daemon is in no cluster".to_owned()))?;
+    let stored = stored.ok_or_else(|| failure("identity.json does not exist: that daemon is not in a cluster".to_owned()))?;
     Credentials::from_pem(&stored.certificate, &stored.key, &stored.root).map_err(|error| failure(error.to_string()))
 }
 

@@ -1,4 +1,5 @@
-//! The caller's terminal, handed to a program elsewhere: each key goes there, and what it prints comes as it is.
+//! Terminal handling: prompts, and attaching the user's terminal to a remote process so that keys
+//! and output pass through unchanged.
 
 use std::io::{IsTerminal as _, Read as _};
 
@@ -14,11 +15,11 @@ use crate::detach::{Keys, Typed};
 
 use crate::print;
 
-/// While it lives, the terminal does nothing by itself: Ctrl-C is a key like others.
+/// Keeps the terminal in raw mode until dropped. Ctrl-C is then an ordinary key.
 pub(crate) struct Raw(Termios);
 
 impl Raw {
-    /// Hands the terminal over; none when standard input is no terminal.
+    /// Enables raw mode. Returns `None` if stdin is not a terminal.
     pub(crate) fn take() -> Option<Self> {
         let before = tcgetattr(std::io::stdin()).ok()?;
         let mut raw = before.clone();
@@ -30,18 +31,18 @@ impl Raw {
 
 impl Drop for Raw {
     fn drop(&mut self) {
-        // A terminal that is gone stays as it is.
+        // If the terminal is gone, there is nothing to restore.
         let _ = tcsetattr(std::io::stdin(), SetArg::TCSANOW, &self.0);
     }
 }
 
-/// Whether who sits at the terminal agrees. Another place than the daemon of this host is named first.
+/// Asks a yes-or-no question. The prompt names the target unless it is the local daemon.
 pub(crate) fn agrees(client: &Client, question: &str) -> Result<bool, Failure> {
     let place = client.place().map(|place| format!("{place}: ")).unwrap_or_default();
     Ok(matches!(line(&format!("{place}{question} [y/N] "))?.as_str(), "y" | "Y" | "yes"))
 }
 
-/// Reads a line from the terminal.
+/// Prompts for a line of input.
 pub(crate) fn line(question: &str) -> Result<String, Failure> {
     print::prompt(question);
     let mut line = String::new();
@@ -49,14 +50,14 @@ pub(crate) fn line(question: &str) -> Result<String, Failure> {
     Ok(line.trim().to_owned())
 }
 
-/// All of standard input, such as a password that another program gives.
+/// Reads all of stdin, such as a password piped from another program.
 pub(crate) fn piped() -> Result<String, Failure> {
     let mut text = String::new();
     std::io::stdin().lock().read_to_string(&mut text)?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// Reads a line from the terminal that is not shown.
+/// Prompts for a line of input without echoing it.
 pub(crate) fn secret(question: &str) -> Result<String, Failure> {
     let stdin = std::io::stdin();
     let shown = tcgetattr(&stdin).map_err(std::io::Error::from)?;
@@ -72,24 +73,25 @@ pub(crate) fn secret(question: &str) -> Result<String, Failure> {
     Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// Whether keys come from a terminal.
+/// Returns whether stdin is a terminal.
 pub(crate) fn is_input() -> bool {
     std::io::stdin().is_terminal()
 }
 
-/// Its size; a usual one where there is none.
+/// Returns the terminal's size, or 80x24 if there is no terminal.
 pub(crate) fn size() -> pb::TerminalSize {
     let size = terminal_size::terminal_size().map_or((80, 24), |(columns, rows)| (columns.0, rows.0));
     pb::TerminalSize { rows: size.1.into(), columns: size.0.into() }
 }
 
-/// Sends each new size, for as long as somebody takes it.
+/// Forwards terminal resizes until the stream is closed.
 pub(crate) async fn send_sizes(to: Speaker) {
     let Ok(mut changes) = signal(SignalKind::window_change()) else { return };
     while changes.recv().await.is_some() && to.say(Say::Size(size())).await {}
 }
 
-/// Sends the size and each new one. The first change has a program draw all that it shows again.
+/// Forwards the current size and later resizes. It first sends a different size, so that the remote
+/// program redraws its screen.
 pub(crate) async fn redraw(to: Speaker) {
     let now = size();
     to.say(Say::Size(pb::TerminalSize { rows: now.rows + 1, ..now })).await;
@@ -97,7 +99,7 @@ pub(crate) async fn redraw(to: Speaker) {
     send_sizes(to).await;
 }
 
-/// Sends the signals that ask this process for something, instead of taking them.
+/// Forwards signals to the remote process instead of handling them locally.
 pub(crate) fn send_signals(to: &Speaker) -> std::io::Result<()> {
     let kinds = [
         ("SIGHUP", SignalKind::hangup()),
@@ -114,8 +116,10 @@ pub(crate) fn send_signals(to: &Speaker) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Sends standard input to its end. In a thread of its own, which nobody waits for: a read of a terminal cannot be given up. The answer comes
-/// when the keys are typed that leave the program running.
+/// Forwards stdin until end of file. The returned receiver completes when the detach keys are
+/// typed.
+///
+/// This runs on a detached thread, because a read from a terminal cannot be canceled.
 pub(crate) fn send_input(to: Speaker, keys: Option<Keys>) -> oneshot::Receiver<()> {
     let (runtime, mut typed) = (Handle::current(), keys.map(Typed::new));
     let (detaches, detached) = oneshot::channel();
@@ -131,7 +135,7 @@ pub(crate) fn send_input(to: Speaker, keys: Option<Keys>) -> oneshot::Receiver<(
                 return;
             }
             if leaves {
-                // Who has ended meanwhile has nobody to leave.
+                // The receiver is gone if the session has already ended.
                 let _ = detaches.send(());
                 return;
             }

@@ -1,4 +1,5 @@
-//! Upgrades: a host gets a build through the cluster, and is waited for until it is as it was.
+//! Upgrades: sends a new binary to a host through the cluster, and waits until the host is healthy
+//! again.
 
 mod build;
 mod builds;

@@ -1,4 +1,5 @@
-//! What is said when the command line cannot be understood: clap's words, except for commands and flags that do not exist.
+//! Reports command-line parse errors. These are clap's messages, except for unknown commands and
+//! flags.
 
 use std::process::ExitCode;
 
@@ -8,12 +9,12 @@ use cluster_client::Exit;
 use crate::line::Line;
 use crate::suggest;
 
-/// Prints help, the version or the error, and gives the exit code.
+/// Prints the help, the version or the error, and returns the exit code.
 pub(crate) fn report(error: &clap::Error) -> ExitCode {
     if let Some(failure) = suggest::line(&Line::own(), error) {
         return crate::report(&failure);
     }
-    // A reader that went away wants no help any more.
+    // Ignore write errors, such as a closed pipe.
     let _ = error.print();
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => ExitCode::SUCCESS,

@@ -1,5 +1,5 @@
-//! Waiting until a service is where its spec wants it: shows what happens meanwhile, and says why when it cannot get there. It only watches:
-//! when it stops, the change goes on.
+//! Waits for a service to converge on its spec, showing progress and explaining why it cannot
+//! converge. This only observes: the change continues if the wait is stopped.
 
 pub(crate) mod drain;
 mod job;
@@ -27,38 +27,39 @@ use crate::render::age::took;
 use progress::{Goal, Progress, Step, Verdict};
 use screen::{Report, Screen};
 
-/// A goal must hold this long before it counts: a container that ends at once is no success.
+/// How long the goal must hold before it counts, so that a container that exits immediately is not
+/// a success.
 const SETTLE: Duration = Duration::from_millis(500);
-/// Changes that come close together are looked at once.
+/// The delay after a change notification, so that a burst of changes causes only one poll.
 const GATHER: Duration = Duration::from_millis(50);
-/// Look again without being told, in case a change was missed.
+/// The interval of polls without a notification, in case one was missed.
 pub(crate) const LOOK_AGAIN: Duration = Duration::from_secs(2);
-/// Where nobody sees a live line, say that it still goes on.
+/// The interval of "still at" messages when there is no live progress bar.
 const HEARTBEAT: Duration = Duration::from_secs(30);
 
-/// Flags of every command that waits.
+/// The flags of every command that waits.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Waiting")]
 pub(crate) struct WaitFlags {
-    /// Return at once instead of waiting
+    /// Return immediately instead of waiting
     #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", env = "CLUSTER_DETACH")]
     detach: Option<bool>,
-    /// Longest time to wait (0: no end)
+    /// Maximum time to wait (0: no limit)
     #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "5m", env = "CLUSTER_TIMEOUT")]
     timeout: Duration,
-    /// Show no progress
+    /// Do not show progress
     #[arg(short, long)]
     quiet: bool,
 }
 
 impl WaitFlags {
-    /// Whether to return at once.
+    /// Returns whether the command should return without waiting.
     pub(crate) fn detached(&self) -> bool {
         self.detach.unwrap_or(false)
     }
 }
 
-/// Waits, unless it is not to, for the changes that were taken, and then says which were not.
+/// Waits for the accepted changes unless `--detach` is set, then reports the rejected ones.
 pub(crate) async fn wait_for_each(client: &Client, goals: Vec<Goal>, each: Each, flags: &WaitFlags) -> Result<(), Failure> {
     let waited = if flags.detached() || goals.is_empty() { Ok(()) } else { wait(client, goals, flags).await };
     match (each.end(), waited) {
@@ -71,7 +72,8 @@ pub(crate) async fn wait_for_each(client: &Client, goals: Vec<Goal>, each: Each,
     }
 }
 
-/// Waits for all goals side by side. The error is the one that came first, told after all have ended: the others may only be what follows from it.
+/// Waits for all goals concurrently. Once all have finished, returns the earliest error, because
+/// later ones may only be its consequences.
 pub(crate) async fn wait(client: &Client, goals: Vec<Goal>, flags: &WaitFlags) -> Result<(), Failure> {
     let screen = Screen::choose(flags.quiet);
     let names = goals.iter().map(|goal| goal.name.as_str()).collect::<Vec<_>>().join(" ");
@@ -88,9 +90,9 @@ pub(crate) async fn wait(client: &Client, goals: Vec<Goal>, flags: &WaitFlags) -
 
 fn interrupted(names: &str) -> Failure {
     let first = names.split(' ').next().unwrap_or(names);
-    Failure::usage(format!("stopped watching {names}; the change goes on"))
+    Failure::usage(format!("stopped waiting for {names}; the change continues in the background"))
         .exit(Exit::Interrupted)
-        .fix(format!("see it: cluster service ps {first}"))
+        .fix(format!("check its progress: cluster service ps {first}"))
 }
 
 struct Waiter {
@@ -108,7 +110,7 @@ impl Waiter {
         Self { client, report: screen.report(&goal.name), progress: Progress::new(goal), started, deadline }
     }
 
-    /// `awaited` has the services that are still on their way.
+    /// Waits for this service. `awaited` holds the services that are still being waited for.
     async fn run(self, awaited: &RefCell<BTreeSet<String>>) -> Result<(), Failure> {
         let name = self.progress.name().to_owned();
         let result = self.follow(awaited).await;
@@ -150,13 +152,13 @@ impl Waiter {
         }
     }
 
-    /// The next moment to look: after the pause, or at the deadline.
+    /// Returns the time of the next poll: after `pause`, or at the deadline if that is earlier.
     fn until(&self, pause: Duration) -> Instant {
         let next = Instant::now() + pause;
         self.deadline.map_or(next, |deadline| deadline.min(next))
     }
 
-    /// One look at the service. No leader just now is no reason to stop.
+    /// Polls the service once. A temporarily unavailable cluster is not an error.
     async fn look(&mut self, awaited: &RefCell<BTreeSet<String>>, elapsed: Duration) -> Result<Step, Failure> {
         match self.picture().await {
             Ok((service, tasks)) => {
@@ -166,7 +168,7 @@ impl Waiter {
             Err(failure) if failure.exit == Exit::Unavailable => Ok(self.progress.blind(&failure)),
             Err(failure) if failure.exit == Exit::NotFound => {
                 self.report.close();
-                Err(Failure::new("E0304", format!("{} was removed while it was watched", self.progress.name())).exit(Exit::NotFound))
+                Err(Failure::new("E0304", format!("{} was removed before it was ready", self.progress.name())).exit(Exit::NotFound))
             }
             Err(failure) => {
                 self.report.close();
@@ -187,12 +189,12 @@ impl Waiter {
     }
 }
 
-/// The last line: `web is at 5/5 after 1.2 s`, and what is not as it was wished.
+/// Formats the final line, such as `web is at 5/5 after 1.2 s`, followed by any remark.
 fn ok(name: &str, step: &Step, after: Duration) -> String {
     format!("{name} is at {}/{} after {}{}", step.running, step.goal, took(after), step.remark)
 }
 
-/// The stream of changes; opened again after a break, and a poll meanwhile.
+/// Notifications of changes to a service. Falls back to polling while the stream is broken.
 pub(crate) struct Changes {
     client: Client,
     service: String,
@@ -204,14 +206,15 @@ impl Changes {
         Self { client, service, stream: None }
     }
 
-    /// Returns when something changed, and at `until` at the latest.
+    /// Waits for a change, until `until` at the latest.
     pub(crate) async fn next(&mut self, until: Instant) {
         if self.stream.is_none() {
             let request = pb::WatchRequest { service: self.service.clone() };
             let opened = timeout_at(until, self.client.control().watch(request)).await;
             self.stream = opened.ok().and_then(Result::ok).map(tonic::Response::into_inner);
             if self.stream.is_some() {
-                // What changed before the stream was open is seen by looking at once.
+                // Return immediately, so that the caller sees changes from before the stream was
+                // opened.
                 return;
             }
         }

@@ -1,16 +1,16 @@
-//! How long ago, in docker's words.
+//! Formats durations and ages the way Docker does.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use cluster_types::Timestamp;
 
-/// The clock, read once for each thing that is printed.
+/// Returns the current time.
 pub(crate) fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// `5 seconds`, `About a minute`, `3 days`: the steps of docker.
+/// Formats a duration with Docker's thresholds: `5 seconds`, `About a minute`, `3 days`.
 pub(crate) fn words(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let (minutes, hours) = (seconds / 60, (seconds + 1_800) / 3_600);
@@ -29,12 +29,12 @@ pub(crate) fn words(duration: Duration) -> String {
     }
 }
 
-/// `5 seconds ago`; nothing for a moment that is not known.
+/// Formats an age such as `5 seconds ago`. Returns an empty string for an unset timestamp.
 pub(crate) fn ago(at: Timestamp, now: Timestamp) -> String {
     if at == Timestamp::default() { String::new() } else { format!("{} ago", words(now.since(at))) }
 }
 
-/// `1.2 s`, `45 s`, `2 m 5 s`: how long something took.
+/// Formats an elapsed time: `1.2 s`, `45 s`, `2 m 5 s`.
 pub(crate) fn took(duration: Duration) -> String {
     match duration.as_secs() {
         0..10 => format!("{:.1} s", duration.as_secs_f64()),

@@ -1,4 +1,4 @@
-//! Errors: `error[E0501]: what`, then causes, then what to do next.
+//! Formats errors: `error[E0501]: message`, followed by the causes and the suggested fixes.
 
 use cluster_client::{Cause, Failure};
 
@@ -6,7 +6,7 @@ use super::paint::Paint;
 use super::plain::plain;
 use crate::spec::field::flag;
 
-/// The lines of a failure, each with its end.
+/// Formats a failure as newline-terminated lines.
 pub(crate) fn error(failure: &Failure, paint: Paint) -> String {
     let label = failure.code.as_ref().map_or_else(|| "error".to_owned(), |code| format!("error[{code}]"));
     let (what, causes) = said(failure);
@@ -21,7 +21,8 @@ pub(crate) fn error(failure: &Failure, paint: Paint) -> String {
     text
 }
 
-/// What happened, and why. Fields that are refused are called by their flags; a single one is all that there is to say.
+/// Returns the message and the causes. Invalid fields are named by their flags, and a single
+/// invalid field becomes the message itself.
 pub(crate) fn said(failure: &Failure) -> (String, Vec<String>) {
     let words = |cause: &Cause| match cause {
         Cause::Words(words) => words.clone(),
@@ -30,7 +31,7 @@ pub(crate) fn said(failure: &Failure) -> (String, Vec<String>) {
     let mut causes: Vec<String> = failure.causes.iter().map(words).collect();
     match failure.causes.as_slice() {
         [Cause::Field(_)] => (causes.remove(0), causes),
-        [Cause::Field(_), ..] => (format!("{} things are refused", causes.len()), causes),
+        [Cause::Field(_), ..] => (format!("{} settings are invalid", causes.len()), causes),
         _ => (failure.what.clone(), causes),
     }
 }

@@ -1,4 +1,5 @@
-//! The flags of every command that lists: format, ids only, filters. What they print goes to stdout.
+//! The flags shared by all list commands (format, IDs only, filters), and printing of lists to
+//! stdout.
 
 use std::collections::BTreeMap;
 
@@ -11,40 +12,41 @@ use super::table::table;
 use super::template::{Shape, shape};
 use crate::print;
 
-/// How an answer is printed.
+/// An output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub(crate) enum Format {
-    /// Columns for people
+    /// Human-readable table
     #[default]
     Table,
-    /// One JSON object a line, with docker's keys
+    /// One JSON object per line, with Docker's keys
     Json,
 }
 
-/// Flags of a list.
+/// The flags of a list command.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct ListFlags {
-    /// How to print: table, json, or fields such as '{{.Name}}'
+    /// Output format: table, json, or a template such as '{{.Name}}'
     #[arg(long, value_parser = shape, default_value = "table", hide_default_value = true, env = "CLUSTER_FORMAT")]
     pub(crate) format: Shape,
-    /// Only ids
+    /// Only show IDs
     #[arg(short, long)]
     pub(crate) quiet: bool,
-    /// Whole ids and texts
+    /// Do not truncate the output
     #[arg(long)]
     pub(crate) no_trunc: bool,
-    /// Only what has this, such as name=web; the same key again: either
+    /// Filter the output, e.g. name=web. Repeat a key to match any of its values
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = cluster_client::spec::value::pair)]
     pub(crate) filter: Vec<(String, String)>,
 }
 
 impl ListFlags {
-    /// The values of its filters by key.
+    /// Returns the filter values, grouped by key.
     pub(crate) fn filters(&self, known: &[&str]) -> Result<BTreeMap<&str, Vec<&str>>, Failure> {
         filters(&self.filter, known)
     }
 
-    /// Prints the whole list; on a terminal no wider than that is, unless whole texts are wanted.
+    /// Prints the list. On a terminal it is truncated to the terminal's width, unless `--no-trunc`
+    /// is set.
     pub(crate) fn show<R: Row>(&self, rows: &[R]) -> Result<(), Failure> {
         if let (Shape::Template(template), Some(row)) = (&self.format, rows.first()) {
             template.check(&row.json())?;
@@ -53,7 +55,7 @@ impl ListFlags {
         print::data(&self.text(rows, width.filter(|_| !self.no_trunc)))
     }
 
-    /// The whole list as text, at most `width` characters wide where that can be.
+    /// Formats the list, at most `width` characters wide if possible.
     pub(crate) fn text<R: Row>(&self, rows: &[R], width: Option<usize>) -> String {
         if self.quiet {
             return rows.iter().map(|row| format!("{}\n", row.id())).collect();
@@ -77,7 +79,7 @@ impl ListFlags {
         let headings: Vec<&str> = columns.iter().filter_map(|column| R::HEADINGS.get(*column).copied()).collect();
         let pick = |row: Vec<String>| columns.iter().filter_map(|column| row.get(*column).cloned()).collect();
         let text = table(&headings, &cells.into_iter().map(pick).collect::<Vec<_>>());
-        // Each row is one line, so what stands below it goes behind that line.
+        // Each row is exactly one line, so its detail lines can be inserted after that line.
         let below = std::iter::once(Vec::new()).chain(rows.iter().map(|row| row.below(self.no_trunc)));
         let mut all = String::new();
         for (line, below) in text.lines().zip(below) {
@@ -88,22 +90,22 @@ impl ListFlags {
     }
 }
 
-/// Values by key; a key that is not known is an error of usage.
+/// Groups filter values by key. An unknown key is a usage error.
 pub(crate) fn filters<'f>(given: &'f [(String, String)], known: &[&str]) -> Result<BTreeMap<&'f str, Vec<&'f str>>, Failure> {
     let mut filters: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (key, value) in given {
         if !known.contains(&key.as_str()) {
-            return Err(Failure::usage(format!("there is no filter `{key}` here")).fix(format!("use one of: {}", known.join(", "))));
+            return Err(Failure::usage(format!("unknown filter `{key}`")).fix(format!("use one of: {}", known.join(", "))));
         }
         filters.entry(key).or_default().push(value);
     }
     Ok(filters)
 }
 
-/// Least width of a column that gives way.
+/// The minimum width to which the elastic column is shrunk.
 const LEAST: usize = 20;
 
-/// Cuts one column so that the table is at most `width` characters wide.
+/// Truncates one column so that the table is at most `width` characters wide.
 fn fit(headings: &[&str], cells: &mut [Vec<String>], column: usize, width: usize) {
     let widest = |place: usize, heading: &str| {
         let cells = cells.iter().filter_map(|row| row.get(place)).map(|cell| cell.chars().count());
@@ -115,7 +117,7 @@ fn fit(headings: &[&str], cells: &mut [Vec<String>], column: usize, width: usize
     cells.iter_mut().filter_map(|row| row.get_mut(column)).for_each(|cell| *cell = cut(cell, room));
 }
 
-/// At most `most` characters, with a mark where the text was cut.
+/// Truncates `text` to `most` characters, ending with an ellipsis if it was too long.
 fn cut(text: &str, most: usize) -> String {
     if text.chars().count() <= most {
         return text.to_owned();

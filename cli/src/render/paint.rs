@@ -1,13 +1,14 @@
-//! Colour, decided in one place: only on a terminal, and not with `NO_COLOR` or `TERM=dumb`.
+//! Terminal colors. They are used only on a terminal, and are disabled by `NO_COLOR` or
+//! `TERM=dumb`.
 
 use std::io::IsTerminal;
 
-/// Whether to colour.
+/// Whether colors are enabled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Paint(pub(crate) bool);
 
 impl Paint {
-    /// For words on stderr.
+    /// Returns the setting for stderr.
     pub(crate) fn stderr() -> Self {
         let set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
         let forced = set("CLICOLOR_FORCE") && std::env::var_os("CLICOLOR_FORCE").is_some_and(|value| value != "0");
@@ -15,12 +16,12 @@ impl Paint {
         Self(!set("NO_COLOR") && (forced || (std::io::stderr().is_terminal() && !dumb)))
     }
 
-    /// Errors.
+    /// Colors `text` as an error.
     pub(crate) fn bad(self, text: &str) -> String {
         self.wrap("1;31", text)
     }
 
-    /// What went well.
+    /// Colors `text` as a success.
     pub(crate) fn good(self, text: &str) -> String {
         self.wrap("1;32", text)
     }

@@ -1,8 +1,9 @@
-//! Text from outside, made safe for a terminal: escapes and other control characters become visible instead of acting.
+//! Makes untrusted text safe for a terminal by escaping control characters, so that they are
+//! displayed rather than interpreted.
 
 use std::borrow::Cow;
 
-/// The text with control characters shown as `\x1b` or `\u{9b}`; tabs stay.
+/// Escapes control characters as `\x1b` or `\u{9b}`. Tabs are kept.
 pub(crate) fn plain(text: &str) -> Cow<'_, str> {
     if text.chars().all(|c| c == '\t' || !acts(c)) {
         return Cow::Borrowed(text);
@@ -19,7 +20,7 @@ pub(crate) fn plain(text: &str) -> Cow<'_, str> {
     Cow::Owned(safe)
 }
 
-/// Control characters, and those that turn the direction of a line.
+/// Returns whether `c` is a control character or a bidirectional override.
 fn acts(c: char) -> bool {
     c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

@@ -1,4 +1,4 @@
-//! `inspect --pretty` and `rollout status`: a service in lines for people.
+//! Human-readable descriptions of services and nodes, for `inspect --pretty` and `rollout status`.
 
 use cluster_client::{NodeView, ServiceView, node_loss, rfc3339};
 use cluster_decide::reach::reaches;
@@ -9,12 +9,12 @@ use super::age;
 use super::plain::plain;
 use super::row::{node_availability, node_state, ports, scaled, service_state};
 
-/// Most revisions and runs that are shown.
+/// The maximum number of revisions or job runs shown.
 const SHOWN: usize = 3;
 
 type Lines = Vec<(&'static str, String)>;
 
-/// The whole service.
+/// Describes a service.
 pub(crate) fn service(view: &ServiceView, now: Timestamp) -> String {
     let (service, spec) = (&view.service, view.spec());
     let mut lines = vec![("name", spec.name.clone()), ("id", service.id.to_string())];
@@ -25,7 +25,7 @@ pub(crate) fn service(view: &ServiceView, now: Timestamp) -> String {
     job(&mut lines, view, now);
     lines.push(("image", spec.task.container.image.clone()));
     checks(&mut lines, view);
-    lines.extend(reaches(spec).into_iter().map(|what| ("reaches", what)));
+    lines.extend(reaches(spec).into_iter().map(|what| ("host access", what)));
     placement(&mut lines, view);
     resources(&mut lines, view);
     some(&mut lines, "ports", ports(&service.endpoint.ports));
@@ -40,7 +40,7 @@ pub(crate) fn service(view: &ServiceView, now: Timestamp) -> String {
     text(&lines)
 }
 
-/// A node.
+/// Describes a node.
 pub(crate) fn node(view: &NodeView, now: Timestamp) -> String {
     let (node, description) = (&view.node, &view.node.description);
     let mut lines = vec![("name", description.hostname.clone()), ("id", node.id.to_string())];
@@ -53,13 +53,13 @@ pub(crate) fn node(view: &NodeView, now: Timestamp) -> String {
     lines.push(("role", if manager.is_empty() { "worker".to_owned() } else { format!("manager, {manager}") }));
     some(&mut lines, "address", node.status.address.clone());
     lines.push(("platform", format!("{}/{}", description.platform.os, description.platform.arch)));
-    some(&mut lines, "has", amounts(description.capacity.nano_cpus, description.capacity.memory));
+    some(&mut lines, "resources", amounts(description.capacity.nano_cpus, description.capacity.memory));
     lines.push(("version", description.version.clone()));
     some(&mut lines, "warning", node.network.trouble.clone().unwrap_or_default());
     text(&lines)
 }
 
-/// How the last update goes.
+/// Describes the status of the last update.
 pub(crate) fn rollout(view: &ServiceView, now: Timestamp) -> String {
     let mut lines = vec![("name", view.name().to_owned()), ("state", service_state(view)), ("mode", mode(view))];
     update(&mut lines, view, now);
@@ -71,7 +71,7 @@ fn text(lines: &Lines) -> String {
     let mut text = String::new();
     let mut last = "";
     for (label, value) in lines {
-        // A label stands once, before the first of its lines.
+        // A label is printed only before the first of its lines.
         for line in value.lines() {
             let shown = if *label == last { "" } else { label };
             text.push_str(&format!("{shown:<12} {}\n", plain(line)));
@@ -108,13 +108,13 @@ fn job(lines: &mut Lines, view: &ServiceView, now: Timestamp) {
         lines.push(("next run", format!("{}, in {}", rfc3339(next), age::words(next.since(now)).to_lowercase())));
     }
     if job.iteration > 0 {
-        let end = job.ended.map_or("goes on".to_owned(), |ended| format!("ended after {}", age::took(ended.since(job.started))));
-        lines.push(("runs", format!("{}: began {}, {end}", job.iteration, age::ago(job.started, now).to_lowercase())));
+        let end = job.ended.map_or("still running".to_owned(), |ended| format!("ended after {}", age::took(ended.since(job.started))));
+        lines.push(("runs", format!("{}: started {}, {end}", job.iteration, age::ago(job.started, now).to_lowercase())));
     }
     for run in job.runs.iter().rev().take(SHOWN) {
         let began = age::ago(run.started, now).to_lowercase();
         let number = if run.iteration == 0 { "-".to_owned() } else { run.iteration.to_string() };
-        lines.push(("runs", format!("{number}: began {began}, {}, {}/{} completed", run.outcome, run.completed, run.wanted)));
+        lines.push(("runs", format!("{number}: started {began}, {}, {}/{} completed", run.outcome, run.completed, run.wanted)));
     }
 }
 
@@ -128,7 +128,7 @@ fn checks(lines: &mut Lines, view: &ServiceView) {
 
 fn check(check: &HealthSpec) -> String {
     let how = match &check.test {
-        HealthTest::Inherit => "as the image says".to_owned(),
+        HealthTest::Inherit => "inherited from the image".to_owned(),
         HealthTest::None => return "none".to_owned(),
         HealthTest::Cmd(command) => command.join(" "),
         HealthTest::CmdShell(line) => line.clone(),
@@ -150,18 +150,18 @@ fn placement(lines: &mut Lines, view: &ServiceView) {
     lines.extend(placement.constraints.iter().map(|constraint| ("placement", format!("only {constraint}"))));
     lines.extend(placement.platforms.iter().map(|platform| ("placement", format!("only {}/{}", platform.os, platform.arch))));
     lines.extend(placement.preferences.iter().map(|label| ("placement", format!("spread over {label}"))));
-    lines.extend(placement.affinities.iter().map(|affinity| ("placement", format!("rather {affinity}"))));
+    lines.extend(placement.affinities.iter().map(|affinity| ("placement", format!("prefer {affinity}"))));
     if placement.max_per_node > 0 {
-        lines.push(("placement", format!("at most {} on one node", placement.max_per_node)));
+        lines.push(("placement", format!("at most {} per node", placement.max_per_node)));
     }
     if placement.ranking != cluster_types::Ranking::default() {
         lines.push(("placement", format!("ranking: {}", json_word(&placement.ranking))));
     }
     if placement.auto_rebalance {
-        lines.push(("placement", "spread anew when nodes join".to_owned()));
+        lines.push(("placement", "rebalance when nodes join".to_owned()));
     }
     if task.on_node_lost != cluster_types::NodeLoss::default() {
-        lines.push(("placement", format!("on a lost node: {}", node_loss(task.on_node_lost))));
+        lines.push(("placement", format!("on node loss: {}", node_loss(task.on_node_lost))));
     }
 }
 
@@ -172,9 +172,9 @@ fn resources(lines: &mut Lines, view: &ServiceView) {
     some(lines, "generic", task.generic.iter().map(|(kind, count)| format!("{kind}={count}")).collect::<Vec<_>>().join(", "));
 }
 
-/// `2 CPUs, 4 GiB`.
+/// Formats resources, such as `2 CPUs, 4 GiB`.
 fn amounts(nano_cpus: u64, memory: u64) -> String {
-    #[expect(clippy::cast_precision_loss, reason = "a figure for people")]
+    #[expect(clippy::cast_precision_loss, reason = "only used for display")]
     let cpus = (nano_cpus > 0).then(|| format!("{} CPUs", nano_cpus as f64 / 1e9));
     let memory = (memory > 0).then(|| print_bytes(memory));
     cpus.into_iter().chain(memory).collect::<Vec<_>>().join(", ")
@@ -199,11 +199,11 @@ fn update(lines: &mut Lines, view: &ServiceView, now: Timestamp) {
         return;
     };
     let since = age::ago(update.completed.unwrap_or(update.started), now).to_lowercase();
-    let verb = if update.completed.is_some() { "" } else { "began " };
+    let verb = if update.completed.is_some() { "" } else { "started " };
     lines.push(("update", format!("{}, {verb}{since}", update.state.word().replace('_', " "))));
     some(lines, "update", update.detail().to_owned());
     if update.failed > 0 {
-        lines.push(("update", format!("{} of {} places failed", update.failed, update.places)));
+        lines.push(("update", format!("{} of {} replicas failed", update.failed, update.places)));
     }
     let name = view.name();
     let next = match update.state {
@@ -217,7 +217,7 @@ fn update(lines: &mut Lines, view: &ServiceView, now: Timestamp) {
 
 fn history(lines: &mut Lines, view: &ServiceView, now: Timestamp) {
     for revision in view.service.history.iter().rev().take(SHOWN) {
-        let restores = revision.restores.map(|number| format!(", repeats {number}")).unwrap_or_default();
+        let restores = revision.restores.map(|number| format!(", restores {number}")).unwrap_or_default();
         let message = &revision.author.message;
         let message = if message.is_empty() { String::new() } else { format!(": {}", message.lines().collect::<Vec<_>>().join("; ")) };
         let at = age::ago(revision.at, now).to_lowercase();
@@ -226,7 +226,7 @@ fn history(lines: &mut Lines, view: &ServiceView, now: Timestamp) {
     }
 }
 
-/// The word that a value has in JSON.
+/// Returns the string that `value` serializes to in JSON.
 fn json_word(value: &impl serde::Serialize) -> String {
     serde_json::to_value(value).ok().and_then(|value| value.as_str().map(str::to_owned)).unwrap_or_default()
 }

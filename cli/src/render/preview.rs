@@ -1,4 +1,5 @@
-//! What a change of a service would do: the fields that become others, and where tasks start and stop.
+//! Formats the preview of a service change: which fields change, and on which nodes tasks start and
+//! stop.
 
 use cluster_api::pb;
 use cluster_types::UpdateState;
@@ -7,11 +8,11 @@ use serde_json::{Value, json};
 use super::plain::plain;
 use super::table::table;
 
-/// For people.
+/// Formats the preview as text.
 pub(crate) fn text(name: &str, previewed: &pb::PreviewServiceResponse) -> String {
     let mut lines: Vec<String> = vec![match (previewed.version, previewed.fields.is_empty()) {
         (0, _) => format!("{name} would be created"),
-        (version, true) => format!("{name} would stay as it is (version {version})"),
+        (version, true) => format!("{name} would be unchanged (version {version})"),
         (version, false) => format!("{name} would change (version {version})"),
     }];
     lines.extend(previewed.fields.iter().map(field));
@@ -21,21 +22,21 @@ pub(crate) fn text(name: &str, previewed: &pb::PreviewServiceResponse) -> String
         lines.extend(table(&["NODE", "STARTS", "STOPS"], &rows).lines().map(str::to_owned));
         lines.push(String::new());
     }
-    lines.push(format!("{} as they are", tasks(previewed.kept, "stays", "stay")));
+    lines.push(format!("{} unchanged", tasks(previewed.kept, "stays", "stay")));
     let waiting =
         |of: &pb::Waiting| format!("{}: {}", tasks(of.tasks, "would wait", "would wait"), of.reason.lines().collect::<Vec<_>>().join("; "));
     lines.extend(previewed.waiting.iter().map(waiting));
     lines.extend(update(previewed).and_then(by_itself).map(str::to_owned));
     if !previewed.settles {
-        lines.push("it would not come to rest soon: these are the figures of its beginning".to_owned());
+        lines.push("the change would not converge soon: these figures cover only its first steps".to_owned());
     }
     if previewed.version > 0 && previewed.never.is_empty() {
-        lines.push(format!("apply exactly this: --check-version {}", previewed.version));
+        lines.push(format!("to apply exactly this change, add: --check-version {}", previewed.version));
     }
     lines.iter().map(|line| format!("{}\n", plain(line).trim_end())).collect()
 }
 
-/// For programs. A field that is not set is null.
+/// Formats the preview as JSON. Unset fields are null.
 pub(crate) fn object(name: &str, previewed: &pb::PreviewServiceResponse) -> Value {
     let field = |of: &pb::FieldChange| json!({ "Field": of.field, "Before": of.before, "After": of.after });
     let node = |of: &pb::NodeChange| json!({ "ID": of.node, "Hostname": of.hostname, "Starts": of.starts, "Stops": of.stops });
@@ -53,7 +54,7 @@ pub(crate) fn object(name: &str, previewed: &pb::PreviewServiceResponse) -> Valu
     })
 }
 
-/// How far the update gets by itself.
+/// Returns the state that the update would reach without intervention.
 fn update(previewed: &pb::PreviewServiceResponse) -> Option<UpdateState> {
     previewed.update.and_then(|state| pb::UpdateState::try_from(state).ok()).map(UpdateState::from)
 }
@@ -75,10 +76,10 @@ fn tasks(count: u64, one: &str, many: &str) -> String {
     if count == 1 { format!("1 task {one}") } else { format!("{count} tasks {many}") }
 }
 
-/// Where the update stands still; nothing when it comes to its end.
+/// Explains why the update would stop early. Returns `None` if it would complete.
 fn by_itself(state: UpdateState) -> Option<&'static str> {
     match state {
-        UpdateState::Canary => Some("the update would wait to be promoted after its canaries"),
+        UpdateState::Canary => Some("the update would start its canaries, then wait to be promoted"),
         UpdateState::Paused | UpdateState::RollbackPaused => Some("the update would pause"),
         UpdateState::RollbackStarted | UpdateState::RollbackCompleted => Some("the update would be rolled back"),
         UpdateState::Updating | UpdateState::Completed => None,

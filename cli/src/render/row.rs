@@ -1,4 +1,5 @@
-//! One line of a list: its columns, and its JSON object with the keys of the docker client.
+//! Rows of list output: the table columns of each resource, and its JSON object with the Docker
+//! client's keys.
 
 mod certificate;
 mod context;
@@ -34,38 +35,38 @@ pub(crate) use stack::StackRow;
 pub(crate) use step::StepRow;
 pub(crate) use task::{TaskRow, error as task_error};
 
-/// Something that a list can print.
+/// An item that can be printed in a list.
 pub(crate) trait Row {
-    /// Headings of the columns.
+    /// The column headings.
     const HEADINGS: &'static [&'static str];
 
-    /// Headings of columns that are left out when no row has anything there.
+    /// The headings of columns that are omitted when they are empty in every row.
     const OPTIONAL: &'static [&'static str] = &[];
 
-    /// Heading of the column that is cut where a terminal is too narrow.
+    /// The heading of the column that is truncated when the terminal is too narrow.
     const ELASTIC: &'static str = "";
 
-    /// Its whole id.
+    /// Returns the full ID.
     fn id(&self) -> String;
 
-    /// Its columns.
+    /// Returns the table cells.
     fn cells(&self, no_trunc: bool) -> Vec<String>;
 
-    /// Its object. Ids are whole here.
+    /// Returns the JSON object. IDs are not truncated.
     fn json(&self) -> serde_json::Value;
 
-    /// Lines that stand below it in a table.
+    /// Returns extra lines to print below the row in a table.
     fn below(&self, _no_trunc: bool) -> Vec<String> {
         Vec::new()
     }
 }
 
-/// The id as tables show it.
+/// Truncates an ID for display in a table.
 fn short(id: &str, no_trunc: bool) -> String {
     if no_trunc { id.to_owned() } else { id.chars().take(12).collect() }
 }
 
-/// First letter in capitals: docker's states.
+/// Capitalizes the first letter, as Docker does for states.
 pub(crate) fn capital(word: &str) -> String {
     let mut characters = word.chars();
     characters.next().map(|first| first.to_uppercase().chain(characters).collect()).unwrap_or_default()

@@ -1,4 +1,4 @@
-//! The plan of a stack, for people.
+//! Formats the deployment plan of a stack.
 
 use cluster_api::pb;
 use cluster_api::pb::stack_step::Deed;
@@ -6,13 +6,13 @@ use cluster_api::pb::stack_step::Deed;
 use super::plain::plain;
 use super::row::short_pin;
 
-/// What changes, and which fields of it.
+/// Lists the resources that would change, with their changed fields.
 pub(crate) fn plan(name: &str, planned: &pb::DeployStackResponse) -> String {
     if planned.steps.is_empty() {
-        return format!("plan  {name}: nothing changes\n");
+        return format!("plan  {name}: no changes\n");
     }
     let count = |deed: Deed| planned.steps.iter().filter(|step| step.deed() == deed).count();
-    let counts = [("to make", Deed::Create), ("to change", Deed::Update), ("to remove", Deed::Remove)];
+    let counts = [("to create", Deed::Create), ("to update", Deed::Update), ("to remove", Deed::Remove)];
     let counts: Vec<String> = counts
         .into_iter()
         .map(|(what, deed)| (count(deed), what))
@@ -33,6 +33,6 @@ pub(crate) fn plan(name: &str, planned: &pb::DeployStackResponse) -> String {
 }
 
 fn field(change: &pb::FieldChange) -> String {
-    let side = |text: &Option<String>| text.as_deref().map_or_else(|| "nothing".to_owned(), short_pin);
+    let side = |text: &Option<String>| text.as_deref().map_or_else(|| "(unset)".to_owned(), short_pin);
     format!("      {}: {} -> {}", change.field, side(&change.before), side(&change.after))
 }

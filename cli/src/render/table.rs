@@ -1,10 +1,11 @@
-//! Tables as docker prints them: capital headings, columns three spaces apart, no lines. Nothing is cut: wide values make wide columns.
+//! Tables in Docker's style: upper-case headings, three spaces between columns and no borders.
+//! Values are never truncated here.
 
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, presets};
 
 use super::plain::plain;
 
-/// A table with its line ends. Without rows only the headings.
+/// Formats a table with a trailing newline. Without rows, only the headings are printed.
 pub(crate) fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
     let mut table = Table::new();
     table.load_style(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);

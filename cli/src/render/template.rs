@@ -1,5 +1,6 @@
-//! `--format '{{.Name}}'`: docker's templates, as far as they are fields with text between them. `{{json .Spec}}` prints JSON, and
-//! `table {{.ID}}\t{{.Name}}` columns with headings. All else of Go's templates is refused.
+//! `--format '{{.Name}}'`: the subset of Docker's templates that consists of fields and literal
+//! text. `{{json .Spec}}` prints JSON, and `table {{.ID}}\t{{.Name}}` prints columns with headings.
+//! All other Go template syntax is rejected.
 
 use cluster_client::Failure;
 use serde_json::Value;
@@ -10,17 +11,17 @@ use super::table::table;
 /// How a list or an object is printed.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) enum Shape {
-    /// Columns for people; of whole objects an indented array.
+    /// A table for lists, or an indented JSON array for `inspect`.
     #[default]
     Table,
-    /// One JSON object a line, with docker's keys.
+    /// One JSON object per line, with Docker's keys.
     Json,
-    /// The fields that a template names.
+    /// A custom template.
     Template(Template),
 }
 
 impl Shape {
-    /// Whole objects: an indented array as docker prints it, one object a line, or the fields that a template names.
+    /// Formats complete objects, as for `inspect`.
     pub(crate) fn print(&self, objects: &[Value]) -> String {
         match self {
             Self::Json => objects.iter().map(|object| format!("{object}\n")).collect(),
@@ -30,28 +31,28 @@ impl Shape {
     }
 }
 
-/// Text and fields, in their order.
+/// A parsed template: a sequence of literal text and fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Template {
     parts: Vec<Part>,
-    /// Whether it makes a table: tabs part the columns.
+    /// Whether the output is a table, with columns separated by tabs.
     is_table: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Part {
     Text(String),
-    /// The keys to a field; none for the whole object. Whether it is printed as JSON.
+    /// The path to a field (empty for the whole object), and whether to print it as JSON.
     Field(Vec<String>, bool),
 }
 
-/// `--format`.
+/// Parses the value of `--format`.
 pub(crate) fn shape(text: &str) -> Result<Shape, String> {
     match text {
         "" | "table" => Ok(Shape::Table),
         "json" => Ok(Shape::Json),
         text if text.contains("{{") => template(text).map(Shape::Template),
-        other => Err(format!("`{other}` is no format: use table, json or fields such as '{{{{.Name}}}}'")),
+        other => Err(format!("invalid format `{other}`: use table, json or a template such as '{{{{.Name}}}}'")),
     }
 }
 
@@ -60,7 +61,7 @@ fn template(text: &str) -> Result<Template, String> {
     let text = text.replace("\\t", "\t").replace("\\n", "\n");
     let (mut parts, mut rest) = (Vec::new(), text.as_str());
     while let Some((before, after)) = rest.split_once("{{") {
-        let (field, after) = after.split_once("}}").ok_or_else(|| format!("`{{{{{after}` has no end: write '{{{{.Name}}}}'"))?;
+        let (field, after) = after.split_once("}}").ok_or_else(|| format!("`{{{{{after}` is not closed: use the form '{{{{.Name}}}}'"))?;
         parts.extend((!before.is_empty()).then(|| Part::Text(before.to_owned())));
         parts.push(field_of(field.trim())?);
         rest = after;
@@ -76,13 +77,15 @@ fn field_of(text: &str) -> Result<Part, String> {
         Some("") => Ok(Part::Field(Vec::new(), json)),
         Some(keys) if keys.split('.').all(word) => Ok(Part::Field(keys.split('.').map(str::to_owned).collect(), json)),
         _ => Err(format!(
-            "`{{{{{text}}}}}` is more than a field: write '{{{{.Name}}}}' or '{{{{json .Spec}}}}', or use --format json with jq"
+            "unsupported template expression `{{{{{text}}}}}`: use '{{{{.Name}}}}' \
+             or '{{{{json .Spec}}}}', or --format json with jq"
         )),
     }
 }
 
 impl Template {
-    /// One line for each object, or its row in a table. A field that an object does not have is `<no value>`, as docker prints it.
+    /// Formats one line or table row per object. A missing field is printed as `<no value>`, as in
+    /// Docker.
     pub(crate) fn print(&self, objects: &[Value]) -> String {
         if !self.is_table {
             return objects.iter().map(|object| format!("{}\n", self.line(object))).collect();
@@ -96,12 +99,13 @@ impl Template {
         table(&headings.split('\t').collect::<Vec<_>>(), &rows)
     }
 
-    /// Whether it wants all objects at once.
+    /// Returns whether the output is a table, which needs all objects at once.
     pub(crate) fn is_table(&self) -> bool {
         self.is_table
     }
 
-    /// Fails when it names a field that a row of a list does not have: rows have all their fields.
+    /// Fails if the template names a field that the list row `object` lacks. Rows always have all
+    /// their fields, so this is a typo.
     pub(crate) fn check(&self, object: &Value) -> Result<(), Failure> {
         let missing = self.parts.iter().find_map(|part| match part {
             Part::Field(path, _) => path.first().filter(|key| object.get(key.as_str()).is_none()),
@@ -109,7 +113,7 @@ impl Template {
         });
         let Some(missing) = missing else { return Ok(()) };
         let there: Vec<&str> = object.as_object().into_iter().flat_map(|fields| fields.keys()).map(String::as_str).collect();
-        Err(Failure::usage(format!("there is no field .{missing} here")).fix(format!("use one of: {}", there.join(", "))))
+        Err(Failure::usage(format!("unknown field .{missing}")).fix(format!("use one of: {}", there.join(", "))))
     }
 
     fn line(&self, object: &Value) -> String {
@@ -124,7 +128,7 @@ impl Template {
     }
 }
 
-/// A value as Go prints it.
+/// Formats a value as Go's templates do.
 fn word(value: &Value) -> String {
     match value {
         Value::String(text) => plain(text).into_owned(),
@@ -168,7 +172,7 @@ mod tests {
 
     #[test]
     fn what_is_no_plain_field_is_refused_with_what_is_there() {
-        assert_eq!(print("{{.Nmae}}").unwrap_err(), "there is no field .Nmae here; use one of: Name, Replicas, Spec");
+        assert_eq!(print("{{.Nmae}}").unwrap_err(), "unknown field .Nmae; use one of: Name, Replicas, Spec");
         for wrong in ["{{range .Spec}}{{end}}", "{{len .Name}}", "{{.Name", "{{}}", "wide"] {
             assert!(shape(wrong).is_err(), "{wrong}");
         }

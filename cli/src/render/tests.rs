@@ -1,4 +1,5 @@
-//! Snapshots of tables, JSON objects and errors. The JSON keys are an interface: scripts read them.
+//! Snapshot tests of tables, JSON objects and errors. The JSON keys are a public interface, because
+//! scripts read them.
 
 mod rollout;
 
@@ -32,7 +33,7 @@ fn ago(seconds: u64) -> Timestamp {
     Timestamp(NOW.0 - seconds * 1_000)
 }
 
-/// A node of the snapshots.
+/// Returns a node fixture.
 pub(crate) fn node(number: u128, hostname: &str, seat: bool, state: NodeState) -> NodeView {
     let address = "10.0.0.1:4740".parse().unwrap();
     NodeView {
@@ -64,7 +65,7 @@ pub(crate) fn node(number: u128, hostname: &str, seat: bool, state: NodeState) -
     }
 }
 
-/// A service of the snapshots.
+/// Returns a service fixture.
 pub(crate) fn service(name: &str, mode: ServiceMode, running: u64) -> ServiceView {
     let port = |target, published, mode| PublishedPort { target, published, protocol: Protocol::Tcp, mode, address: None };
     let attachment = NetworkAttachment { network: NetworkId::from_bits(u128::MAX / 9), aliases: vec!["shop".into()], address: None };
@@ -97,7 +98,7 @@ pub(crate) fn service(name: &str, mode: ServiceMode, running: u64) -> ServiceVie
     ServiceView { service, running, wanted: 2, updated: 0, completions: (0, 2), images: BTreeMap::new(), conflicts: Vec::new() }
 }
 
-/// A network of the snapshots.
+/// Returns a network fixture.
 pub(crate) fn network(name: &str) -> NetworkView {
     let node = NodeId::from_bits(u128::MAX / 7 + 1);
     let block = |subnet: &str, node: &str, node_hostname: &str, used| BlockView {
@@ -128,7 +129,7 @@ pub(crate) fn network(name: &str) -> NetworkView {
     }
 }
 
-/// A task of the snapshots.
+/// Returns a task fixture.
 pub(crate) fn task(number: u128, slot: u64, state: TaskState, error: Option<&str>) -> TaskView {
     let desired = if state.is_terminal() { DesiredState::Shutdown } else { DesiredState::Running };
     let exit_code = (state == TaskState::Failed).then_some(1);
@@ -334,7 +335,7 @@ fn a_list_fits_its_terminal_where_a_long_error_gives_way() {
     assert!(width(&flags(Shape::Table, false).text(&tasks, None)) > 120);
     let fits = flags(Shape::Table, false).text(&tasks, Some(120));
     assert!(width(&fits) <= 120 && fits.contains("image shop/web:1.9: n…"), "{fits}");
-    // What cannot give way is whole, however narrow the terminal.
+    // Other columns are never truncated, however narrow the terminal is.
     tasks.truncate(1);
     assert!(flags(Shape::Table, false).text(&tasks, Some(10)).contains("shop/web:1.9 "));
 }
@@ -351,7 +352,7 @@ fn nodes_are_described_for_people() {
     role         manager, reachable
     address      10.0.0.1
     platform     linux/x86_64
-    has          2 CPUs, 4 GiB
+    resources    2 CPUs, 4 GiB
     version      0.1.0
     ");
 }
@@ -375,7 +376,7 @@ fn images_are_listed_by_name() {
     insta::assert_snapshot!(flags(Shape::Json, false).text(&rows[..1], None), @r#"{"CreatedAt":"2025-11-21T16:01:40Z","CreatedSince":"3 days ago","Digest":"sha256:fedcba9876543210fedcba9876543210fedcba9876543210fedcba9876543210","Hosts":[],"ID":"sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef","Repository":"<none>","Services":[],"Size":"11.8 MiB","Tag":"<none>"}"#);
 }
 
-/// What this host has of the cluster's images is one line with them, whatever brought it here.
+/// A cluster image and its local copy share one row, however the copy got to this host.
 #[test]
 fn images_of_the_cluster_are_listed_with_those_of_this_host() {
     let digest = |digit: &str| format!("sha256:{}", digit.repeat(64));
@@ -486,14 +487,14 @@ fn errors_say_what_why_and_what_next() {
     ];
     let text: String = all.iter().map(|failure| error(failure, Paint(false))).collect();
     insta::assert_snapshot!(text, @r"
-    error[E0201]: 2 things are refused
+    error[E0201]: 2 settings are invalid
       cause: name: `Web` is not a DNS label
              ports[0]: ingress is not there yet
       Nothing was changed.
     error[E0201]: name: `Web` is not a DNS label
       Nothing was changed.
     error[E0501]: no leader: 1 of 3 managers reachable, 2 needed
-      fix:   running tasks keep running; bring back enough managers for a majority, then repeat the command
+      fix:   running tasks are not affected; bring a majority of the managers back online, then run the command again
     error[E0106]: two causes
       cause: one
              and its second line
@@ -532,7 +533,7 @@ fn status_is_for_the_host_and_its_cluster() {
     insta::assert_snapshot!(status::text(&alone, None, NOW), @"
     daemon       0.1.0, runtime embedded
     host         n1
-    cluster      none: make one with `cluster init` or join one with `cluster join`
+    cluster      none; create one with `cluster init` or join one with `cluster join`
     ");
     let member = pb::StatusResponse {
         node_id: "0123".into(),
@@ -563,11 +564,11 @@ fn status_is_for_the_host_and_its_cluster() {
     containers   3
     session      open
     leader       this host
-    certificate  ends in 3 months, on 2026-02-22T16:01:40Z
+    certificate  expires in 3 months, on 2026-02-22T16:01:40Z
     cluster      amber-fox (4567)
-    has          5 nodes (3 managers), 1 service, 5 tasks, log index 88
-    warning      2 of 3 managers are there: with one more gone, nothing can be changed. Bring them back, or `cluster node promote NODE` adds one
-    encryption   none yet: who can read a manager's disk can make himself a manager. To begin: cluster update --autolock[=false]
+    resources    5 nodes (3 managers), 1 service, 5 tasks, log index 88
+    warning      2 of 3 managers are reachable: one more failure would lose the quorum. Bring the others back, or add a manager with `cluster node promote NODE`
+    encryption   off: anyone who can read a manager's disk can join as a manager. To enable it: cluster update --autolock[=false]
     ");
     let failed = Err(ApiError::no_leader("no leader").into());
     insta::assert_snapshot!(status::text(&pb::StatusResponse { is_leader: false, ..member }, Some(&failed), NOW), @"
@@ -576,8 +577,8 @@ fn status_is_for_the_host_and_its_cluster() {
     node         0123, manager at 10.0.0.1:4740
     containers   3
     session      open
-    leader       none known
-    certificate  ends in 3 months, on 2026-02-22T16:01:40Z
+    leader       unknown
+    certificate  expires in 3 months, on 2026-02-22T16:01:40Z
     cluster      4567: no leader
     ");
 }

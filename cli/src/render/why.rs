@@ -1,4 +1,5 @@
-//! Why a task is where it is, or nowhere: the verdict of every node, and what would make it fit.
+//! Explains a task's placement: the scheduler's verdict on every node, and the changes that would
+//! make the task schedulable.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,7 @@ use serde_json::{Value, json};
 use super::plain::plain;
 use super::table::table;
 
-/// For people.
+/// Formats the explanation as text.
 pub(crate) fn text(explained: &pb::ExplainResponse) -> String {
     let rows: Vec<Vec<String>> = explained.nodes.iter().map(row).collect();
     let failure = if explained.failure.is_empty() { String::new() } else { format!("{}\n", plain(&explained.failure.replace('\n', "; "))) };
@@ -17,18 +18,18 @@ pub(crate) fn text(explained: &pb::ExplainResponse) -> String {
         explained.routes.iter().map(|line| plain(line) + "\n").chain(explained.routes.first().map(|_| "\n".into())).collect();
     let mut text = format!("{routes}{failure}{}\n\n{}", plain(&head(explained)), table(&["NODE", "RANK", "VERDICT"], &rows));
     if !explained.remedies.is_empty() {
-        text.push_str("\nAny one of these would make it fit:\n");
+        text.push_str("\nAny one of these commands would make it schedulable:\n");
         explained.remedies.iter().for_each(|remedy| text.push_str(&format!("  {}\n", plain(remedy))));
     }
     text
 }
 
-/// A sentence for each replica that a host's router leaves alone.
+/// Describes each replica that a node's router has ejected.
 pub(crate) fn ejections(picture: &Picture) -> BTreeSet<String> {
     let of_node = |(node, _): &(pb::UsageResponse, _)| -> Vec<String> {
         let ejected = node.routes.iter().flat_map(|traffic| &traffic.ejected);
         ejected
-            .map(|replica| format!("on {}: {replica} is left alone for a while, because its requests failed", node.node_hostname))
+            .map(|replica| format!("on {}: the router has temporarily stopped sending requests to {replica} because they were failing", node.node_hostname))
             .collect()
     };
     picture.nodes.iter().flat_map(of_node).collect()
@@ -39,11 +40,11 @@ fn head(explained: &pb::ExplainResponse) -> String {
     let fit = nodes.iter().filter(|node| node.rank > 0).count();
     match (task_name.is_empty(), placed_hostname.is_empty()) {
         (true, _) if *waiting > 0 => {
-            format!("{service_name}: {waiting} waiting for a node; for one more task {fit} of {} nodes fit", nodes.len())
+            format!("{service_name}: {waiting} waiting for a node; another task could run on {fit} of {} nodes", nodes.len())
         }
-        (true, _) => format!("{service_name}: for one more task {fit} of {} nodes fit", nodes.len()),
-        (false, false) => format!("{task_name} is on {placed_hostname}; for another one like it:"),
-        (false, true) => format!("{task_name} has no node: {fit} of {} fit", nodes.len()),
+        (true, _) => format!("{service_name}: another task could run on {fit} of {} nodes", nodes.len()),
+        (false, false) => format!("{task_name} is on {placed_hostname}; for an identical task, the nodes rank as follows:"),
+        (false, true) => format!("{task_name} is not assigned to a node yet; it could run on {fit} of {} nodes", nodes.len()),
     }
 }
 
@@ -52,7 +53,7 @@ fn row(node: &pb::NodeVerdict) -> Vec<String> {
     vec![node.hostname.clone(), rank, node.verdict.lines().collect::<Vec<_>>().join("; ")]
 }
 
-/// For programs.
+/// Formats the explanation as JSON.
 pub(crate) fn object(explained: &pb::ExplainResponse) -> Value {
     let node = |node: &pb::NodeVerdict| json!({ "ID": node.node, "Hostname": node.hostname, "Rank": node.rank, "Fits": node.rank > 0, "Verdict": node.verdict });
     json!({

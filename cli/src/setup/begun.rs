@@ -1,4 +1,5 @@
-//! What a setup has changed on this machine, so that it can be undone: the last change first.
+//! Records the changes that setup makes to this host, so that they can be rolled back in reverse
+//! order.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,39 +10,40 @@ use cluster_daemon::socket::GROUP;
 
 use super::{FRESH, removal, service};
 
-/// See the module.
+/// The changes made so far, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Begun(Vec<Change>);
 
 /// One change.
 #[derive(Debug)]
 pub(super) enum Change {
-    /// A file is new, or in the place of one that is kept beside it.
+    /// A file was created, or replaced one that is kept as a backup next to it.
     File(PathBuf),
-    /// A folder or file that a daemon makes was not there, or empty.
+    /// A directory or file that the daemon creates did not exist before, or was empty.
     Made(PathBuf),
-    /// Debian packages were not there.
+    /// Debian packages were installed.
     Packages(Vec<String>),
     /// The socket's group was created.
     Group,
-    /// The daemon runs.
+    /// The daemon was started.
     Started,
-    /// It is to run another build: noted before the files, which are to be back when it starts again.
+    /// The daemon is restarted with another binary. This is recorded before the file changes, so
+    /// that a rollback restores the files first and then restarts.
     Restarted,
-    /// The machine is a node.
+    /// The host created or joined a cluster.
     Entered,
 }
 
 impl Begun {
-    /// Takes note of a change that is about to be made.
+    /// Records a change that is about to be made.
     pub(super) fn note(&mut self, change: Change) {
         self.0.push(change);
     }
 
-    /// Puts a file in its place, and keeps the one that was there until [`Begun::keep`].
+    /// Moves a file into place, keeping a backup of the previous one until [`UndoLog::commit`].
     pub(super) fn place(&mut self, from: &Path, to: &Path) -> std::io::Result<()> {
         if to.exists() {
-            // One may be left of a setup that was killed.
+            // A killed setup may have left a backup behind.
             let _ = fs::remove_file(old(to));
             fs::hard_link(to, old(to))?;
         }
@@ -49,19 +51,20 @@ impl Begun {
         fs::rename(from, to)
     }
 
-    /// Nothing of it is undone any more.
+    /// Makes the changes permanent and deletes the backups.
     pub(super) fn keep(&mut self) {
         for change in self.0.drain(..) {
             if let Change::File(path) = change {
-                // There is none where the file was new.
+                // A newly created file has no backup.
                 let _ = fs::remove_file(old(&path));
             }
         }
     }
 
-    /// Reverts all changes. A change that cannot be reverted does not keep the others from it; the error names each such change.
+    /// Rolls back all changes. It continues after a failure, and the error lists every change that
+    /// could not be reverted.
     pub(super) async fn undo(&mut self) -> Result<(), Failure> {
-        // There is none once it is in its place.
+        // The staged binary no longer exists if it was installed.
         let _ = fs::remove_file(FRESH);
         let mut left = Vec::new();
         while let Some(change) = self.0.pop() {
@@ -89,7 +92,7 @@ impl Change {
             Self::Restarted => service::restart().await.map(drop),
             Self::Entered => {
                 let client = service::client().await?;
-                // The change is noted before the join, which may have failed.
+                // The change is recorded before the join, which may have failed.
                 if answer(client.local()?.status(pb::StatusRequest {})).await?.node_id.is_empty() {
                     return Ok(());
                 }
@@ -99,7 +102,7 @@ impl Change {
     }
 }
 
-/// Where a file is kept while another has its place.
+/// Returns the path at which a replaced file is kept.
 fn old(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".old");

@@ -1,4 +1,5 @@
-//! Whether this machine can take part in a cluster. Nothing is changed here; each check is told, and all that fail are named at the end.
+//! Preflight checks of whether this host can become a node. Nothing is changed. Each result is
+//! reported as it is known, and the final error lists all failed checks.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -13,16 +14,16 @@ use nix::sys::statvfs::statvfs;
 
 use super::{First, Line, PROGRAM, Part, Standing, Tell, Word, service};
 
-/// What images and logs take at least.
+/// The minimum free space for images and logs.
 const FREE_DISK: u64 = 1 << 30;
-/// On which disk that is.
+/// The path whose file system is checked for free space.
 const DISK: &str = "/var/lib";
 
-/// Makes all checks.
+/// Runs all checks.
 pub(super) async fn check(part: &Part, tell: Tell<'_>) -> Result<Standing, Failure> {
     let standing = standing(part).await?;
     if !standing.node.is_empty() {
-        tell(Line::new(Word::Ok, "cluster", "is a node of it already"));
+        tell(Line::new(Word::Ok, "cluster", "this host is already a member"));
         return Ok(standing);
     }
     let config = service::config()?;
@@ -37,7 +38,7 @@ pub(super) async fn check(part: &Part, tell: Tell<'_>) -> Result<Standing, Failu
     found.end().map(|()| standing)
 }
 
-/// What failed so far.
+/// Reports check results and collects the failures.
 struct Findings<'a> {
     tell: Tell<'a>,
     failures: Vec<Failure>,
@@ -54,7 +55,7 @@ impl Findings<'_> {
         }
     }
 
-    /// One failure as it is; of several all that mends them.
+    /// Returns a single failure unchanged, or combines several into one with all their fixes.
     fn end(mut self) -> Result<(), Failure> {
         let Some(first) = self.failures.pop() else { return Ok(()) };
         if self.failures.is_empty() {
@@ -69,9 +70,9 @@ impl Findings<'_> {
     }
 }
 
-/// Where this machine stands towards the cluster.
+/// Returns this host's membership in the requested cluster.
 ///
-/// Fails when it is a node of another one.
+/// Fails if the host belongs to another cluster.
 pub(super) async fn standing(part: &Part) -> Result<Standing, Failure> {
     let hostname = machine::hostname();
     let Some((cluster, node)) = membership().await? else { return Ok(Standing { hostname, ..Standing::default() }) };
@@ -83,18 +84,19 @@ pub(super) async fn standing(part: &Part) -> Result<Standing, Failure> {
         }
     };
     found.ok_or_else(|| {
-        let failure = Failure::new("E0103", "this host is a node of another cluster already");
-        failure.fix("take it out first, on that host: cluster leave").note("Nothing was changed.")
+        let failure = Failure::new("E0103", "this host already belongs to another cluster");
+        failure.fix("leave that cluster first, on that host: cluster leave").note("Nothing was changed.")
     })
 }
 
-/// The name of the cluster that this host is a manager of.
+/// Returns the name of the cluster, if this host is one of its managers.
 async fn own_cluster() -> Option<String> {
     let client = service::client().await.ok()?;
     Some(answer(client.control().get_cluster(pb::GetClusterRequest {})).await.ok()?.name)
 }
 
-/// The cluster and the node's id, from the daemon or, when none runs, from its disk.
+/// Returns the cluster and node IDs, from the daemon or, if it is not running, from its data
+/// directory.
 async fn membership() -> Result<Option<(String, String)>, Failure> {
     if service::process().await.is_some() {
         let client = service::client().await?;
@@ -108,37 +110,38 @@ async fn membership() -> Result<Option<(String, String)>, Failure> {
     Ok(Some((identity.cluster.to_string(), identity.node.to_string())))
 }
 
-/// A daemon that somebody else put elsewhere is not replaced.
+/// Checks that no daemon is running from another path, because setup does not replace such an
+/// installation.
 async fn own_program() -> Result<String, Failure> {
-    let Some(pid) = service::process().await else { return Ok(format!("belongs to {PROGRAM}")) };
+    let Some(pid) = service::process().await else { return Ok(format!("will be installed as {PROGRAM}")) };
     let runs = std::fs::read_link(format!("/proc/{pid}/exe"))?.display().to_string();
     if runs.trim_end_matches(" (deleted)") == PROGRAM {
-        return Ok(format!("{PROGRAM} runs already, in no cluster"));
+        return Ok(format!("{PROGRAM} is already running and is not in a cluster"));
     }
-    Err(Failure::new("E0208", format!("another daemon runs there already, from {runs}")).fix(format!("end it first: kill {pid}")))
+    Err(Failure::new("E0208", format!("another daemon is already running, from {runs}")).fix(format!("stop it first: kill {pid}")))
 }
 
 async fn kernel() -> Result<String, Failure> {
     if lacks_nft() {
         preflight::runtime().map_err(refusal)?;
-        let missing = Failure::new("E0205", "the program `nft` is missing, and there is no apt-get to install it");
+        let missing = Failure::new("E0205", "`nft` is not installed, and apt-get is not available to install it");
         return if Path::new("/usr/bin/apt-get").exists() {
             Ok("nftables is missing: apt-get will install it".to_owned())
         } else {
-            Err(missing.fix("install the package nftables there"))
+            Err(missing.fix("install the nftables package on the host"))
         };
     }
     preflight::host().await.map_err(refusal)?;
     Ok("overlay, veth, vxlan and nftables".to_owned())
 }
 
-/// The Debian packages that a setup installs because the host lacks them.
+/// Returns the Debian packages that the host lacks and that setup will install.
 pub(super) fn missing_packages() -> Vec<&'static str> {
     let lacks_roots = Path::new("/usr/bin/apt-get").exists() && !Path::new("/etc/ssl/certs/ca-certificates.crt").exists();
     [("nftables", lacks_nft()), ("ca-certificates", lacks_roots)].into_iter().filter_map(|(name, lacks)| lacks.then_some(name)).collect()
 }
 
-/// Whether the host has no `nft`.
+/// Returns whether `nft` is missing.
 pub(super) fn lacks_nft() -> bool {
     let tried = std::process::Command::new("nft").arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
     tried.is_err()
@@ -148,15 +151,17 @@ fn disk() -> Result<String, Failure> {
     let disk = statvfs(DISK).map_err(|error| Failure::new("E0206", format!("{DISK}: {error}")))?;
     let free = disk.blocks_available() * disk.fragment_size();
     let words = format!("{:.1} GiB free in {DISK}", free as f64 / f64::from(1 << 30));
-    if free >= FREE_DISK { Ok(words) } else { Err(Failure::new("E0209", format!("only {words}")).fix("free 1 GiB there")) }
+    if free >= FREE_DISK { Ok(words) } else { Err(Failure::new("E0209", format!("only {words}")).fix("make at least 1 GiB available")) }
 }
 
-/// Reports the commands that open the cluster's ports, for each firewall that blocks ports by default. Returns them as fixes.
+/// Reports the commands that open the cluster's ports, for each firewall that blocks ports by
+/// default. Returns them as fixes.
 async fn firewall(config: &DaemonConfig, part: &Part, tell: Tell<'_>) -> Vec<String> {
     let (Part::First(First { data_port, .. }) | Part::Further { data_port, .. }) = part;
     let data_port = u16::try_from(*data_port).ok().filter(|port| *port != 0).unwrap_or(NetworkPool::for_new_cluster().data_port);
     let tcp = [config.listen.port(), REGISTRY_PORT, Scheme::Http.port(), Scheme::Https.port()].map(|port| (port, Protocol::Tcp));
-    // The rules cannot be listed before nftables is installed. The daemon's own checks find a closed port later.
+    // The rules cannot be listed before nftables is installed. The daemon's own checks find a
+    // closed port later.
     let firewalls = preflight::port_commands(&[&tcp[..], &[(data_port, Protocol::Udp)]].concat()).await.unwrap_or_default();
     let fix = |found: preflight::PortCommands| {
         let save = if found.persistent { "" } else { ", then save the rules" };

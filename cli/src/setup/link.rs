@@ -1,4 +1,5 @@
-//! The caller's end of a setup: one ssh that carries this very program to the machine, starts it there as root, and speaks with it.
+//! The local side of host setup: one ssh connection that uploads this binary to the host, starts it
+//! as root and sends it requests.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -11,10 +12,11 @@ use tokio::task::JoinHandle;
 use super::{Ask, FRESH, Line, PROGRAM, Standing, Told, Via};
 use crate::upgrade::Builds;
 
-/// What the shell there says first; whatever comes before is somebody's greeting.
+/// The prefix of the bootstrap script's first line. Earlier output, such as a login banner, is
+/// ignored.
 const GREETING: &str = "cluster-setup ";
 
-/// A machine that this program runs on.
+/// A connection to the setup process on a remote host.
 pub(crate) struct Link {
     ssh: Child,
     hears: ChildStdin,
@@ -23,7 +25,7 @@ pub(crate) struct Link {
     to: Destination,
 }
 
-/// What the shell there says of the machine.
+/// The information about the host that the bootstrap script reports.
 struct Machine {
     platform: String,
     is_root: bool,
@@ -31,7 +33,8 @@ struct Machine {
 }
 
 impl Link {
-    /// Reaches a machine, and starts this program there. Without `asks` ssh may not ask for a password or whether a key is the right one.
+    /// Connects to a host and starts this binary on it. Unless `asks` is set, ssh may not prompt
+    /// for a password or for host key confirmation.
     pub(super) async fn open(to: &Destination, key: Option<&Path>, asks: bool, builds: &Builds) -> Result<Self, Failure> {
         let mut command = to.ssh();
         if let Some(key) = key {
@@ -42,7 +45,7 @@ impl Link {
         }
         command.args(["-T", "--", &to.host, &shell()]);
         let mut ssh = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn()?;
-        let missing = || Failure::new("E0902", "a stream of ssh is missing");
+        let missing = || Failure::new("E0902", "cannot open a pipe to ssh");
         let said = BufReader::new(ssh.stdout.take().ok_or_else(missing)?).lines();
         let (hears, errors) = (ssh.stdin.take().ok_or_else(missing)?, tokio::spawn(last_words(ssh.stderr.take().ok_or_else(missing)?)));
         let mut link = Self { ssh, hears, said, errors, to: to.clone() };
@@ -50,19 +53,20 @@ impl Link {
         Ok(link)
     }
 
-    /// Has the program started there; it is sent unless the machine has it.
+    /// Starts the binary on the host, uploading it unless the same one is installed.
     async fn begin(&mut self, builds: &Builds) -> Result<(), Failure> {
         let machine = self.greeting().await?;
         let Some(build) = machine.platform.strip_prefix("Linux ").and_then(|architecture| builds.find(architecture)) else {
             let what =
-                format!("{} is {}, and there is only a binary for Linux on {}", self.to.host, machine.platform, builds.architectures());
-            return Err(Failure::new("E0210", what).fix("name a binary, .deb or .tar.gz for that architecture: --binary FILE"));
+                format!("{} runs {}, but the available binaries are for Linux on {}", self.to.host, machine.platform, builds.architectures());
+            return Err(Failure::new("E0210", what).fix("pass a binary, .deb or .tar.gz for that architecture: --binary FILE"));
         };
         if !machine.is_root {
             let failure =
-                Failure::new("E0410", format!("{} may not become root there without a password", self.to.host)).exit(Exit::Denied);
+                Failure::new("E0410", format!("{} is not root and cannot use sudo without a password", self.to.host)).exit(Exit::Denied);
             return Err(
-                failure.fix("use root@HOST, or allow it there: echo \"$USER ALL=(ALL) NOPASSWD: ALL\" | sudo tee /etc/sudoers.d/$USER")
+                failure.fix("use root@HOST, or enable passwordless sudo on the host: echo \"$USER \
+                 ALL=(ALL) NOPASSWD: ALL\" | sudo tee /etc/sudoers.d/$USER")
             );
         }
         let sent: &[u8] = if machine.digest == build.digest { &[] } else { &build.program };
@@ -87,13 +91,13 @@ impl Link {
         Err(self.broken().await)
     }
 
-    /// How the machine was reached.
+    /// Returns the address by which the host was reached.
     pub(crate) fn via(&self) -> Via {
         let host = self.to.host.rsplit('@').next().unwrap_or_default().to_owned();
         Via { host, is_default_port: self.to.port.is_none_or(|port| port == 22) }
     }
 
-    /// Puts a request, and waits until it is done.
+    /// Sends a request and waits for it to complete, passing progress lines to `tell`.
     pub(crate) async fn ask(&mut self, ask: &Ask, tell: impl Fn(Line)) -> Result<Standing, Failure> {
         let words = serde_json::to_string(ask).map_err(|error| Failure::usage(error.to_string()))?;
         if self.hears.write_all(format!("{words}\n").as_bytes()).await.is_err() {
@@ -104,42 +108,44 @@ impl Link {
                 Ok(Told::Line(line)) => tell(line),
                 Ok(Told::Done(standing)) => return Ok(standing),
                 Ok(Told::Failed(refusal)) => return Err(refusal.into()),
-                Err(error) => return Err(Failure::new("E0901", format!("{} says what nobody understands: {error}", self.to.host))),
+                Err(error) => return Err(Failure::new("E0901", format!("unexpected response from {}: {error}", self.to.host))),
             }
         }
         Err(self.broken().await)
     }
 
-    /// Says nothing more, and waits until what is not to be kept was undone.
+    /// Closes the session and waits for unconfirmed changes to be rolled back.
     pub(crate) async fn close(mut self) {
         drop(self.hears);
-        // Whatever ssh says of its end, there is nobody left.
+        // The exit status of ssh no longer matters at this point.
         let _ = self.ssh.wait().await;
     }
 
-    /// Why nothing more comes: what ssh or the shell there said last.
+    /// Builds the error for a closed connection from the last stderr lines of ssh and the remote
+    /// shell.
     async fn broken(&mut self) -> Failure {
         let said = (&mut self.errors).await.unwrap_or_default();
-        let failure = Failure::new("E0101", format!("{} cannot be set up over ssh", self.to.host)).exit(Exit::Unavailable);
+        let failure = Failure::new("E0101", format!("cannot set up {} over ssh", self.to.host)).exit(Exit::Unavailable);
         let failure = said.lines().fold(failure, |failure, line| failure.cause(line.trim()));
         if said.contains("GLIBC_") {
-            return failure.fix("its C library is older than this program wants: build `cluster` on a system as old as that one");
+            return failure.fix("the host's glibc is too old for this binary: build `cluster` on a system whose glibc is no newer than the host's");
         }
-        failure.fix(format!("try it by hand: {}", self.to.by_hand()))
+        failure.fix(format!("test the connection: {}", self.to.by_hand()))
     }
 }
 
-/// The last lines of what ssh and those behind it say.
+/// Returns the last lines that ssh and the remote processes wrote to stderr.
 async fn last_words(mut errors: ChildStderr) -> String {
     let mut said = Vec::new();
-    // What came before an error counts.
+    // After a read error, use what was read so far.
     let _ = errors.read_to_end(&mut said).await;
     let said = String::from_utf8_lossy(&said);
     let lines: Vec<&str> = said.lines().filter(|line| !line.trim().is_empty()).collect();
     lines[lines.len().saturating_sub(4)..].join("\n")
 }
 
-/// What the machine's shell runs: it says what the machine is, takes the program, and becomes it. One line, for any login shell.
+/// Returns the remote shell command, which describes the host, receives the binary and executes it.
+/// It is a single line so that it works in any login shell.
 fn shell() -> String {
     let root = format!(
         "umask 022; PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin; rm -f {FRESH}; if [ $0 = 0 ]; then exec {PROGRAM} setup; fi; \

@@ -1,4 +1,4 @@
-//! Machines that are set up together: none is changed before all have passed their checks.
+//! Sets up several hosts together. No host is changed until all have passed their checks.
 
 use std::cell::RefCell;
 use std::io::IsTerminal as _;
@@ -13,38 +13,40 @@ use super::{Ask, Part, Standing};
 use crate::print;
 use crate::upgrade::Builds;
 
-/// Flags of the commands that set machines up over ssh.
+/// The flags of commands that set up hosts over ssh.
 #[derive(Debug, Args)]
 pub(crate) struct Access {
-    /// Key for ssh; its own choice when absent
+    /// Private key for ssh [default: from your ssh configuration]
     #[arg(short = 'i', value_name = "FILE")]
     key: Option<PathBuf>,
-    /// Binary, .deb or .tar.gz of this version for hosts of its architecture; repeat it for each architecture [default: this binary]
+    /// Binary, .deb or .tar.gz of this version to install on hosts of its architecture; repeat for
+    /// each architecture [default: this binary]
     #[arg(long = "binary", value_name = "FILE")]
     binaries: Vec<PathBuf>,
 }
 
 impl Access {
-    /// Whether any of the flags was given.
+    /// Returns whether any of the flags was given.
     pub(crate) fn is_given(&self) -> bool {
         self.key.is_some() || !self.binaries.is_empty()
     }
 }
 
-/// See the module.
+/// The hosts that are set up together.
 pub(crate) struct Machines(Vec<Machine>);
 
-/// One of them.
+/// A connected host.
 pub(crate) struct Machine {
-    /// What its lines begin with; empty where there is only one.
+    /// The prefix of this host's output lines. Empty if it is the only host.
     column: String,
-    /// Whether it is a node already, as its check found.
+    /// Whether the check found that the host is already a node.
     pub(crate) is_member: bool,
     pub(crate) link: Link,
 }
 
 impl Machines {
-    /// Reaches all at once. Where ssh has a question it is asked afterwards, one machine after the other, if somebody is there to answer.
+    /// Connects to all hosts concurrently, without prompts. On a terminal, failed hosts are then
+    /// retried one at a time, so that ssh can prompt.
     pub(crate) async fn reach(wanted: &[Destination], access: &Access) -> Result<Self, Failure> {
         let (key, program) = (access.key.as_deref(), Builds::read(&access.binaries)?.or_own()?);
         let mut links = join_all(wanted.iter().map(|to| Link::open(to, key, false, &program))).await;
@@ -62,7 +64,7 @@ impl Machines {
         all(machines.collect()).await.map(Self)
     }
 
-    /// Has all checked.
+    /// Runs the checks on all hosts concurrently.
     pub(crate) async fn check(self, part: &Part) -> Result<Vec<Machine>, Failure> {
         let checked = self.0.into_iter().map(async |mut machine| {
             let column = machine.column.clone();
@@ -77,14 +79,15 @@ impl Machines {
         all(join_all(checked).await).await
     }
 
-    /// Takes them as they are.
+    /// Returns the hosts without checking them.
     pub(crate) fn unchecked(self) -> Vec<Machine> {
         self.0
     }
 }
 
 impl Machine {
-    /// Puts a request, and prints the lines that come. The checks of one among several machines are printed together.
+    /// Sends a request and prints its progress lines. With several hosts, check results are
+    /// buffered so that each host's lines stay together.
     pub(crate) async fn ask(&mut self, ask: &Ask) -> Result<Standing, Failure> {
         let column = &self.column;
         if column.is_empty() || !matches!(ask, Ask::Check(..)) {
@@ -96,18 +99,18 @@ impl Machine {
         answer
     }
 
-    /// Reverts what was begun after a failure, and adds a note that says whether that succeeded.
+    /// Rolls back after a failure, and adds a note about whether the rollback succeeded.
     pub(crate) async fn abandon(mut self, failure: Failure) -> Failure {
         let note = match self.ask(&Ask::Undo).await {
-            Ok(_) => "What was begun there has been undone.".to_owned(),
-            Err(left) => format!("The host may be partly set up ({}). Clean it with: cluster uninstall --force USER@HOST", left.what),
+            Ok(_) => "The changes to that host were rolled back.".to_owned(),
+            Err(left) => format!("The host may be partially set up ({}). Clean it up with: cluster uninstall --force USER@HOST", left.what),
         };
         let failure = self.name(failure).note(note);
         self.link.close().await;
         failure
     }
 
-    /// A failure with the machine's name, where there are several.
+    /// Prefixes a failure with the host's name if there are several hosts.
     pub(crate) fn name(&self, failure: Failure) -> Failure {
         named(&self.column, failure)
     }
@@ -118,7 +121,8 @@ fn named(column: &str, failure: Failure) -> Failure {
     if failure.what.contains(name) { failure } else { Failure { what: format!("{name}: {}", failure.what), ..failure } }
 }
 
-/// All machines, or why not; what was begun on the others is undone.
+/// Returns all hosts if none failed. Otherwise closes the others, which rolls them back, and
+/// returns the last failure after printing the rest.
 async fn all(machines: Vec<(String, Result<Machine, Failure>)>) -> Result<Vec<Machine>, Failure> {
     let (mut ready, mut failures) = (Vec::new(), Vec::new());
     for (column, machine) in machines {

@@ -1,4 +1,5 @@
-//! The changes of a setup: the program and its unit, the packages that are missing, the daemon, and the host's place in the cluster.
+//! Installs a node: missing packages, the binary and its systemd unit. Then starts the daemon and
+//! creates or joins the cluster.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -14,18 +15,19 @@ use super::begun::{Begun, Change};
 use super::{FRESH, Line, PROGRAM, Part, Standing, Tell, Word, check, service};
 use crate::upgrade::hex;
 
-/// What a daemon makes.
+/// The paths that the daemon creates.
 const MADE: [&str; 3] = ["/var/lib/cluster", "/run/cluster", service::LOG];
-/// Where a package puts the unit.
+/// The path at which the Debian package installs the unit.
 const PACKAGED: &str = "/lib/systemd/system/cluster.service";
 
-/// The SHA-256 of the units that earlier releases wrote. `deploy/debian/postinst` has the same list.
+/// The SHA-256 of the units that earlier releases wrote. `deploy/debian/postinst` has the same
+/// list.
 const RELEASED_UNITS: [&str; 2] = [
     "491eb0ca1993e56f74ba36c237ff459fc5dc78b41583fdec6ff3b20c64be94b0",
     "92a830972a79650d1c19c23764d44504b31afe4fdc32b8fd55aae3ceb4521f14",
 ];
 
-/// Makes the machine take part.
+/// Installs the daemon and makes this host a node.
 pub(super) async fn enter(part: Part, begun: &mut Begun, tell: Tell<'_>) -> Result<Standing, Failure> {
     install_packages(begun, tell).await?;
     create_group(begun, tell).await;
@@ -51,7 +53,7 @@ pub(super) async fn enter(part: Part, begun: &mut Begun, tell: Tell<'_>) -> Resu
                     return Ok(Standing { node: told.node_id, ..standing });
                 }
             }
-            Err(Failure::new("E0503", "the daemon ended the join without a result"))
+            Err(Failure::new("E0503", "the daemon closed the join request without a result"))
         }
     }
 }
@@ -62,17 +64,18 @@ async fn install_packages(begun: &mut Begun, tell: Tell<'_>) -> Result<(), Failu
     if missing.is_empty() {
         return Ok(());
     }
-    let fix = format!("install it there by hand, then repeat the command: apt-get install {}", missing.join(" "));
+    let fix = format!("install the packages on the host, then run the command again: apt-get install {}", missing.join(" "));
     match install(&missing, begun).await {
         Ok(new) => tell(Line::new(Word::Ok, "packages", format!("installed: {}", new.join(" ")))),
         Err(failure) if check::lacks_nft() => return Err(failure.fix(fix)),
-        // A host without a way out needs no public root certificates.
+        // This is only a warning, because a host without internet access does not need public CA
+        // certificates.
         Err(failure) => tell(Line::new(Word::Warn, "packages", format!("{}: public registries need {}", failure.what, missing.join(" ")))),
     }
     Ok(())
 }
 
-/// Returns the packages that are new, dependencies included.
+/// Installs `packages` and returns those that are new, including dependencies.
 async fn install(packages: &[&str], begun: &mut Begun) -> Result<Vec<String>, Failure> {
     let install =
         |flags: &[&'static str]| [&["install", "--no-install-recommends", "-o", "DPkg::Lock::Timeout=300"], flags, packages].concat();
@@ -91,13 +94,14 @@ async fn create_group(begun: &mut Begun, tell: Tell<'_>) {
     match service::run("groupadd", &["--system", GROUP]).await {
         Ok(_) => {
             begun.note(Change::Group);
-            tell(Line::new(Word::Ok, "group", format!("{GROUP}: its members may use the daemon")));
+            tell(Line::new(Word::Ok, "group", format!("{GROUP}: members of this group can use the daemon")));
         }
         Err(failure) => tell(Line::new(Word::Warn, "group", format!("{}: only root can use the daemon", failure.what))),
     }
 }
 
-/// Whether the unit must be written: the host has none, or has the unedited one of an earlier release.
+/// Returns whether the unit must be written: the host has none, or has an unmodified one from an
+/// earlier release.
 fn needs_unit() -> bool {
     match fs::read(service::UNIT) {
         Ok(unit) => RELEASED_UNITS.contains(&hex(&unit).as_str()),
@@ -105,13 +109,14 @@ fn needs_unit() -> bool {
     }
 }
 
-/// Of a plan of apt-get the packages that are new: the others have their old version in brackets.
+/// Returns the newly installed packages in the output of `apt-get --simulate`. Upgraded packages
+/// show their old version in brackets.
 fn new_packages(plan: &str) -> Vec<String> {
     let installed = plan.lines().filter_map(|line| line.strip_prefix("Inst "));
     installed.filter_map(|rest| rest.split_once(' ')).filter(|(_, rest)| !rest.starts_with('[')).map(|(name, _)| name.to_owned()).collect()
 }
 
-/// Puts the program and its unit there and has the daemon run this build.
+/// Installs the binary and the unit, then starts or restarts the daemon.
 async fn start(begun: &mut Begun, tell: Tell<'_>) -> Result<(), Failure> {
     let runs = service::process().await;
     let is_new = Path::new(FRESH).exists();

@@ -1,4 +1,5 @@
-//! Takes everything of `cluster` away from this machine but volumes: it leaves its cluster, then go the daemon, what that made in the kernel, and the files.
+//! Uninstalls `cluster` from this host, keeping only volumes. The host leaves its cluster; then the
+//! daemon, its kernel resources and its files are removed.
 
 use std::fs;
 use std::path::Path;
@@ -13,20 +14,20 @@ use tokio::time::sleep;
 
 use super::{FRESH, Line, PROGRAM, Tell, Word, service};
 
-/// What stays of the data directory.
+/// The subdirectory of the data directory that is kept.
 const VOLUMES: &str = "volumes";
-/// By which dpkg knows a program that came with a package.
+/// This file exists if the binary was installed from the Debian package.
 const PACKAGE: &str = "/var/lib/dpkg/info/cluster.list";
 /// How long a manager may take to become a worker.
 const DEMOTION: Duration = Duration::from_secs(60);
 
-/// Removes it.
+/// Uninstalls this host.
 pub(super) async fn remove(force: bool, tell: Tell<'_>) -> Result<(), Failure> {
     let config = service::config()?;
     leave(force, tell).await?;
     halt().await?;
     if config.data_dir.exists() {
-        tell(Line::new(Word::Ok, "kernel", "no container, link, rule or control group is left"));
+        tell(Line::new(Word::Ok, "kernel", "removed all containers, interfaces, rules and cgroups"));
     }
     if Path::new(service::UNIT).exists() {
         service::run("systemctl", &["disable", "--quiet", "cluster"]).await?;
@@ -43,18 +44,18 @@ pub(super) async fn remove(force: bool, tell: Tell<'_>) -> Result<(), Failure> {
     if service::has_systemd() {
         service::run("systemctl", &["daemon-reload"]).await?;
     }
-    // A group that an administrator has added users to stays.
+    // Keep the group if an administrator has added users to it.
     if Group::from_name(GROUP).is_ok_and(|group| group.is_some_and(|group| group.mem.is_empty()))
         && let Err(failure) = service::run("groupdel", &[GROUP]).await
     {
-        tell(Line::new(Word::Warn, "group", format!("{GROUP} stays: {}", failure.what)));
+        tell(Line::new(Word::Warn, "group", format!("cannot remove the group {GROUP}: {}", failure.what)));
     }
-    let kept = if kept { format!("; volumes stay in {}", config.data_dir.join(VOLUMES).display()) } else { String::new() };
+    let kept = if kept { format!("; volumes were kept in {}", config.data_dir.join(VOLUMES).display()) } else { String::new() };
     tell(Line::new(Word::Ok, "files", format!("removed{kept}")));
     Ok(())
 }
 
-/// Ends the daemon and what it made in the kernel: its containers, links, rules and control groups. Its files stay.
+/// Stops the daemon and removes its containers, interfaces, rules and cgroups. Its files are kept.
 pub(crate) async fn halt() -> Result<(), Failure> {
     service::stop().await?;
     if service::has_systemd() {
@@ -68,46 +69,47 @@ pub(crate) async fn halt() -> Result<(), Failure> {
     cluster_daemon::clear(&config).await.map_err(|error| Failure::new("E0206", error.to_string()))
 }
 
-/// Out of the cluster, with its consent unless forced.
+/// Leaves the cluster. The managers must agree, unless `force` is set.
 async fn leave(force: bool, tell: Tell<'_>) -> Result<(), Failure> {
     if service::process().await.is_none() {
         return no_daemon(force);
     }
     let client = service::client().await?;
     let status = match answer(client.local()?.status(pb::StatusRequest {})).await {
-        // Nobody has the key: the host goes without a word.
+        // The daemon is locked and the key is unavailable, so the cluster cannot be notified.
         Err(failure) if force && failure.code.as_deref() == Some(code::LOCKED) => return Ok(()),
         status => status?,
     };
     if status.node_id.is_empty() {
         return Ok(());
     }
-    let anyway = |failure: Failure, note: &str| failure.fix("or whatever becomes of the cluster: cluster uninstall --force").note(note);
+    let anyway = |failure: Failure, note: &str| failure.fix("or uninstall regardless of the effect on the cluster: cluster uninstall --force").note(note);
     let mut note = "Nothing was changed on that host.";
     if status.role == i32::from(pb::Role::ManagerNode) && !force {
         demote(&client, status.node_id).await.map_err(|failure| anyway(failure, note))?;
         note = "That host was demoted to a worker, and is still installed.";
         await_demotion(&client).await.map_err(|failure| anyway(failure, note))?;
-        tell(Line::new(Word::Ok, "manager", "gave its seat up"));
+        tell(Line::new(Word::Ok, "manager", "demoted to a worker"));
     }
     outcome(client.local()?.leave(pb::LeaveRequest { force })).await.map_err(|failure| anyway(failure, note))?;
-    tell(Line::new(Word::Ok, "cluster", "left; its containers of the cluster are gone"));
+    tell(Line::new(Word::Ok, "cluster", "left the cluster and removed its service containers"));
     Ok(())
 }
 
-/// A node whose daemon is dead cannot tell its managers that it goes.
+/// Fails if the host is a node and `force` is not set, because without a daemon it cannot notify
+/// the managers.
 fn no_daemon(force: bool) -> Result<(), Failure> {
     if force || !service::config()?.data_dir.join("identity.json").exists() {
         return Ok(());
     }
-    let failure = Failure::new("E0101", "this host is a node, but its daemon does not run: nobody can tell the cluster that it goes");
+    let failure = Failure::new("E0101", "this host is a node, but cannot leave the cluster because its daemon is not running");
     let failure = failure.exit(Exit::Unavailable).fix("start it: systemctl start cluster     or: cluster daemon");
     Err(failure
-        .fix("or go without a word: cluster uninstall --force, then on a manager: cluster node rm --force HOST")
+        .fix("or uninstall without notifying the cluster: cluster uninstall --force, then on a manager: cluster node rm --force HOST")
         .note("Nothing was changed on that host."))
 }
 
-/// The managers refuse what would cost them the quorum.
+/// Requests the node's demotion. The managers reject it if they would lose the quorum.
 async fn demote(client: &Client, node: String) -> Result<(), Failure> {
     let request =
         pb::UpdateNodeRequest { reference: node, role: Some(pb::Role::WorkerNode.into()), request_id: request_id(), ..Default::default() };
@@ -118,14 +120,15 @@ async fn await_demotion(client: &Client) -> Result<(), Failure> {
     let begun = Instant::now();
     while answer(client.local()?.status(pb::StatusRequest {})).await?.role == i32::from(pb::Role::ManagerNode) {
         if begun.elapsed() > DEMOTION {
-            return Err(Failure::new("E0504", "this host is still a manager").exit(Exit::Timeout).fix("see why: cluster status"));
+            return Err(Failure::new("E0504", "timed out waiting for this host to be demoted").exit(Exit::Timeout).fix("check its status: cluster status"));
         }
         sleep(Duration::from_millis(100)).await;
     }
     Ok(())
 }
 
-/// Removes all that is in a folder but one, and the folder when nothing is left. Whether something is.
+/// Empties a directory, except for the subdirectory `kept` if that has contents, and removes the
+/// directory if nothing is left. Returns whether something was kept.
 pub(super) fn clear_folder(folder: &Path, kept: &str) -> Result<bool, Failure> {
     let mut keeps = false;
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
@@ -136,17 +139,17 @@ pub(super) fn clear_folder(folder: &Path, kept: &str) -> Result<bool, Failure> {
             remove_path(&entry.path())?;
         }
     }
-    // A mount point stays.
+    // This fails, harmlessly, if the directory is a mount point or not empty.
     let _ = fs::remove_dir(folder);
     Ok(keeps)
 }
 
-/// Removes a file or a folder; nothing when it is not there.
+/// Removes a file or directory, if it exists.
 pub(super) fn remove_path(path: &Path) -> Result<(), Failure> {
     let removed = if path.is_dir() && !path.is_symlink() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
     match removed {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(Failure::new("E0206", format!("{} stays: {error}", path.display())))
+            Err(Failure::new("E0206", format!("cannot remove {}: {error}", path.display())))
         }
         Ok(()) | Err(_) => Ok(()),
     }

@@ -1,4 +1,5 @@
-//! The daemon as a service of this machine: started, restarted and stopped, by systemd where it runs, else by hand.
+//! Starts, restarts and stops the local daemon: through systemd if it is available, otherwise
+//! directly.
 
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
@@ -15,62 +16,62 @@ use tokio::time::sleep;
 use super::PROGRAM;
 use crate::print;
 
-/// Where systemd looks for what an administrator gave it.
+/// The path of the unit, in systemd's directory for locally installed units.
 pub(super) const UNIT: &str = "/etc/systemd/system/cluster.service";
-/// What it says.
+/// The content of the unit.
 pub(super) const UNIT_TEXT: &str = include_str!("../../../deploy/cluster.service");
-/// What a daemon writes that nobody else keeps the words of.
+/// The daemon's log file on hosts without systemd.
 pub(super) const LOG: &str = "/var/log/cluster.log";
-/// How long a daemon may take to begin or to end.
+/// How long the daemon may take to start or stop.
 const TIMEOUT: Duration = Duration::from_secs(300);
-/// How often it is looked.
+/// The interval between checks while waiting for the daemon.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// How the daemon of this machine is set up.
+/// Loads the local daemon's configuration.
 pub(super) fn config() -> Result<DaemonConfig, Failure> {
     let wrong = |error: cluster_daemon::ConfigError| Failure::new("E0203", error.to_string().trim_end());
     Settings::read(None).and_then(Settings::complete).map_err(wrong)
 }
 
-/// The way to the daemon of this machine.
+/// Connects to the local daemon.
 pub(super) async fn client() -> Result<Client, Failure> {
     client_of(Host::default()).await
 }
 
-/// The same for a daemon with a socket of its own.
+/// Connects to the daemon at `host`.
 pub(super) async fn client_of(host: Host) -> Result<Client, Failure> {
     Client::open(&Target { host, proof: None, name: None }, print::words).await
 }
 
-/// Whether systemd starts what runs here.
+/// Returns whether the host was booted with systemd.
 pub(super) fn has_systemd() -> bool {
     Path::new("/run/systemd/system").is_dir()
 }
 
-/// The daemon that answers at the socket.
+/// Returns the PID of the process that listens on the daemon's socket.
 pub(super) async fn process() -> Option<i32> {
     let socket = config().ok()?.socket;
     UnixStream::connect(socket).await.ok()?.peer_cred().ok()?.pid()
 }
 
-/// Starts it, now and at each boot, and waits until it answers.
+/// Starts the daemon, enables it at boot if possible, and waits until it accepts connections.
 pub(super) async fn start() -> Result<String, Failure> {
     start_with(&["daemon".to_owned()]).await
 }
 
-/// Ends it and starts it as it was started.
+/// Restarts the daemon with the same arguments.
 pub(super) async fn restart() -> Result<String, Failure> {
     if has_systemd() {
         run("systemctl", &["daemon-reload"]).await?;
         run("systemctl", &["restart", "cluster"]).await?;
-        return Ok("runs again; its containers were not touched".to_owned());
+        return Ok("restarted; containers were not affected".to_owned());
     }
     let words = process().await.map(words_of).filter(|words| !words.is_empty()).unwrap_or_else(|| vec!["daemon".to_owned()]);
     stop().await?;
     start_with(&words).await
 }
 
-/// What a process was started with, after its name.
+/// Returns a process's arguments, without the program name.
 pub(super) fn words_of(pid: i32) -> Vec<String> {
     let line = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     line.split_terminator('\0').skip(1).map(ToOwned::to_owned).collect()
@@ -80,56 +81,56 @@ async fn start_with(words: &[String]) -> Result<String, Failure> {
     if has_systemd() {
         run("systemctl", &["daemon-reload"]).await?;
         return match run("systemctl", &["enable", "--now", "--quiet", "cluster"]).await {
-            Ok(_) => Ok("runs; systemd starts it at boot".to_owned()),
+            Ok(_) => Ok("running; systemd starts it at boot".to_owned()),
             Err(failure) => Err(explained(failure).await),
         };
     }
     let log = std::fs::OpenOptions::new().create(true).append(true).open(LOG)?;
-    // In a session of its own: it outlives the one that started it.
+    // Start the daemon in its own session, so that it outlives this process.
     let mut daemon = Command::new("setsid").arg(PROGRAM).args(words).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
     let begun = Instant::now();
     while process().await.is_none() {
         if daemon.try_wait()?.is_some() || begun.elapsed() > TIMEOUT {
-            return Err(last_words(Failure::new("E0204", "the daemon does not start"), &std::fs::read_to_string(LOG).unwrap_or_default()));
+            return Err(last_words(Failure::new("E0204", "the daemon failed to start"), &std::fs::read_to_string(LOG).unwrap_or_default()));
         }
         sleep(LOOK).await;
     }
-    Ok(format!("runs, and writes to {LOG}. Nothing starts it at boot: there is no systemd here"))
+    Ok(format!("running, and logging to {LOG}. It will not start at boot, because this host has no systemd"))
 }
 
-/// Ends it; its containers go on.
+/// Stops the daemon. Its containers keep running.
 pub(super) async fn stop() -> Result<(), Failure> {
     if has_systemd() && run("systemctl", &["cat", "cluster"]).await.is_ok() {
         run("systemctl", &["stop", "cluster"]).await?;
     }
     let Some(pid) = process().await else { return Ok(()) };
-    // One that ended meanwhile is what is wanted.
+    // It is not an error if the process has already exited.
     let _ = kill(Pid::from_raw(pid), Signal::SIGTERM);
     let begun = Instant::now();
     while is_alive(pid) {
         if begun.elapsed() > TIMEOUT {
-            return Err(Failure::new("E0204", format!("the daemon (process {pid}) does not end")).fix(format!("end it: kill -9 {pid}")));
+            return Err(Failure::new("E0204", format!("timed out waiting for the daemon (PID {pid}) to stop")).fix(format!("kill it: kill -9 {pid}")));
         }
         sleep(LOOK).await;
     }
     Ok(())
 }
 
-/// Stops the containers of a host that shuts down without its daemon. The configuration file is ignored, because an error in it may be why
-/// the daemon is not running.
+/// Stops the containers of a host that shuts down without its daemon. The configuration file is
+/// ignored, because an error in it may be why the daemon is not running.
 pub(crate) async fn stop_containers(data_dir: PathBuf) -> Result<(), Failure> {
     let settings = Settings { data_dir: Some(data_dir), ..Settings::default() };
     let config = settings.complete().map_err(|error| Failure::new("E0203", error.to_string()))?;
     cluster_daemon::shutdown_unit::stop_containers(&config).await.map_err(|error| Failure::new("E0206", error.to_string()))
 }
 
-/// Whether a process runs: one that only waits for its parent to look does not.
+/// Returns whether a process exists and is not a zombie.
 pub(super) fn is_alive(process: i32) -> bool {
     let state = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
     state.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with('Z'))
 }
 
-/// The CPU time that a process has used, in clock ticks.
+/// Returns the CPU time that a process has used, in clock ticks.
 pub(super) fn cpu_ticks(process: i32) -> u64 {
     let state = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
     // After the name, `utime` and `stime` are the 12th and the 13th field.
@@ -137,24 +138,25 @@ pub(super) fn cpu_ticks(process: i32) -> u64 {
     fields.skip(11).take(2).filter_map(|ticks| ticks.parse::<u64>().ok()).sum()
 }
 
-/// The output of a program that must succeed.
+/// Runs a program and returns its output. Fails if it exits with a nonzero status.
 pub(super) async fn run(program: &str, words: &[&str]) -> Result<Output, Failure> {
     let line = format!("{program} {}", words.join(" "));
     let output = Command::new(program).args(words).stdin(Stdio::null()).env("DEBIAN_FRONTEND", "noninteractive").output().await;
-    let output = output.map_err(|error| Failure::new("E0206", format!("`{line}` cannot be run: {error}")))?;
+    let output = output.map_err(|error| Failure::new("E0206", format!("cannot run `{line}`: {error}")))?;
     if output.status.success() {
         return Ok(output);
     }
     Err(last_words(Failure::new("E0206", format!("`{line}` failed")), &String::from_utf8_lossy(&output.stderr)))
 }
 
-/// With what the daemon said to the journal.
+/// Replaces `failure` with one that quotes the daemon's last journal entries, if they are
+/// available.
 async fn explained(failure: Failure) -> Failure {
     let Ok(said) = run("journalctl", &["--unit", "cluster", "--lines", "8", "--output", "cat", "--no-pager"]).await else { return failure };
-    last_words(Failure::new("E0204", "the daemon does not start"), &String::from_utf8_lossy(&said.stdout))
+    last_words(Failure::new("E0204", "the daemon failed to start"), &String::from_utf8_lossy(&said.stdout))
 }
 
-/// With the last lines of a log as its causes.
+/// Adds the last lines of a log as causes.
 fn last_words(failure: Failure, log: &str) -> Failure {
     let lines: Vec<&str> = log.lines().filter(|line| !line.trim().is_empty()).collect();
     lines[lines.len().saturating_sub(5)..].iter().fold(failure, |failure, line| failure.cause(line.trim()))

@@ -1,12 +1,14 @@
-//! Decides how long to wait for a daemon that is starting. A slow host gets more time for as long as the daemon is working.
+//! Decides how long to wait for a starting daemon. On a slow host, the wait is extended for as long
+//! as the daemon makes progress.
 
 use std::time::Duration;
 
 /// How long a daemon may go without progress.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// How long it may take in all.
+/// The limit on the total startup time.
 pub(crate) const SLOW_START: Duration = Duration::from_secs(600);
-/// The CPU time that counts as progress, in clock ticks of 10 ms. A daemon that hangs still uses a little for its timers.
+/// The CPU time that counts as progress, in clock ticks of 10 ms. A daemon that hangs still uses a
+/// little for its timers.
 const PROGRESS_TICKS: u64 = 200;
 
 /// The last progress of a starting daemon. Times are measured from its start.
@@ -37,7 +39,8 @@ impl Startup {
 mod tests {
     use super::*;
 
-    /// When the wait ends for a daemon that has used `cpu_ticks(second)` at each second.
+    /// Returns when the wait times out for a daemon that has used `cpu_ticks(second)` at each
+    /// second.
     fn timeout(cpu_ticks: fn(u64) -> u64) -> Option<Duration> {
         let mut startup = Startup::new(cpu_ticks(0));
         (0..1_000).map(Duration::from_secs).find(|now| {

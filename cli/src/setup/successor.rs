@@ -1,5 +1,9 @@
-//! The host's end of an upgrade. The daemon starts it, from the build that runs: it takes the next build, tries it, and leaves a second process that puts
-//! it in the place of the old one and has the daemon become it. That process stays until the new daemon is well. If it is not, the old build comes back.
+//! The upgrade supervisor (`cluster successor`): the host's side of an upgrade.
+//!
+//! The daemon starts it from the binary that is currently running. It receives the new binary,
+//! checks that it runs, and spawns a second process that installs it and signals the daemon to
+//! re-execute itself. That process waits until the daemon is healthy, and otherwise restores the
+//! old binary.
 
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::Write as _;
@@ -22,44 +26,44 @@ use super::service;
 use super::startup::Startup;
 use crate::print;
 
-/// So long the caller may take to hear that all is ready.
+/// The delay before the switch, so that the caller receives the response first.
 const LAST_WORD: Duration = Duration::from_millis(500);
-/// How long one that is not well may take to end.
+/// How long an unhealthy daemon may take to exit before it is killed.
 const END: Duration = Duration::from_secs(10);
-/// How often it is looked.
+/// The interval between checks of the daemon.
 const LOOK: Duration = Duration::from_millis(100);
 const CHUNK: usize = 1 << 20;
 
-/// What the daemon says when it starts this.
+/// The arguments that the daemon passes to the supervisor.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Successor {
-    /// The daemon's process
+    /// PID of the daemon
     #[arg(long)]
     daemon: i32,
-    /// Its socket
+    /// Socket of the daemon
     #[arg(long)]
     socket: PathBuf,
-    /// File that says why a build was given up
+    /// File that records why an upgrade was rolled back
     #[arg(long)]
     note: PathBuf,
-    /// SHA-256 of the build that comes on standard input; without it, only what runs is said
+    /// Receive a binary with this SHA-256 on stdin; without this flag, report the running binary
     #[arg(long)]
     take: Option<String>,
-    /// Has the daemon become what was taken
+    /// Switch the daemon to the received binary, and roll back if it does not become healthy
     #[arg(long)]
     watch: bool,
 }
 
-/// Which build runs here.
+/// The binary that the daemon is running.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Running {
     pub(crate) digest: String,
-    /// Why the last one that came was given up; empty when none was.
+    /// Why the last upgrade was rolled back, or empty if it was not.
     pub(crate) trouble: String,
 }
 
 impl Successor {
-    /// See the module.
+    /// Runs the step that the flags select.
     pub(crate) async fn run(self) -> Result<(), Failure> {
         match &self.take {
             _ if self.watch => self.succeed().await,
@@ -71,25 +75,27 @@ impl Successor {
         }
     }
 
-    /// The digest of the program that the daemon runs, whatever has its file's name.
+    /// Returns the digest of the binary that the daemon is running, even if its file has been
+    /// replaced.
     fn running(&self) -> Result<String, Failure> {
         copy(File::open(format!("/proc/{}/exe", self.daemon))?, None)
     }
 
-    /// The file that the daemon was started from.
+    /// Returns the path from which the daemon was started.
     fn program(&self) -> Result<PathBuf, Failure> {
         let link = fs::read_link(format!("/proc/{}/exe", self.daemon))?.display().to_string();
         Ok(link.trim_end_matches(" (deleted)").into())
     }
 
-    /// Takes a build and tries it. Nothing that runs is touched.
+    /// Receives and checks a binary, then spawns the process that switches to it. The daemon is not
+    /// affected until then.
     fn take(&self, wanted: &str) -> Result<(), Failure> {
         let program = self.program()?;
         let fresh = beside(&program, "new");
         let taken = || {
             let mut file = File::create(&fresh)?;
             if copy(std::io::stdin().lock(), Some(&mut file))? != wanted {
-                return Err(Failure::new("E0212", "what came is not the build that was announced"));
+                return Err(Failure::new("E0212", "the uploaded binary does not match the expected digest"));
             }
             file.sync_all()?;
             drop(file);
@@ -97,27 +103,28 @@ impl Successor {
             try_out(&fresh)
         };
         if let Err(failure) = taken() {
-            // It may not have been made.
+            // The file may not have been created.
             let _ = fs::remove_file(&fresh);
             return Err(failure);
         }
-        // There is none but after a build that was given up.
+        // The note exists only after a rollback.
         let _ = fs::remove_file(&self.note);
         let words = std::env::args_os().skip(1).chain(["--watch".into()]);
-        // In a group of its own: it outlives this process and the daemon.
+        // Use a new process group, so that the child outlives this process and the daemon.
         let mut watch = Command::new("/proc/self/exe");
         watch.args(words).process_group(0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
         Ok(())
     }
 
-    /// Has the daemon become the build that was taken; the old one comes back when that is not well.
+    /// Switches the daemon to the received binary, and restores the old one if the daemon does not
+    /// become healthy.
     async fn succeed(&self) -> Result<(), Failure> {
         let program = self.program()?;
         let before = Before::of(self.daemon);
         let had_session = self.status().await.is_ok_and(|status| status.session_open);
         sleep(LAST_WORD).await;
         let (old, fresh) = (beside(&program, "old"), beside(&program, "new"));
-        // There is none at the first upgrade.
+        // There is no old binary before the first upgrade.
         let _ = fs::remove_file(&old);
         fs::hard_link(&program, &old)?;
         fs::rename(&fresh, &program)?;
@@ -130,24 +137,25 @@ impl Successor {
         Ok(())
     }
 
-    /// Waits until the daemon runs the program, and has its session again if it had one. It stays the same process.
+    /// Waits until the daemon runs `program` and has reconnected to the leader, if it was connected
+    /// before. Its PID does not change.
     async fn is_well(&self, program: &Path, had_session: bool) -> Result<(), String> {
         let begun = Instant::now();
-        let mut trouble = "it does not answer".to_owned();
+        let mut trouble = "the daemon is not responding".to_owned();
         let mut startup = Startup::new(service::cpu_ticks(self.daemon));
         while !startup.has_timed_out(begun.elapsed()) {
             if !is_alive(self.daemon) {
-                return Err("it ended at once: the host's log says why".to_owned());
+                return Err("the daemon exited during startup: see its log on the host".to_owned());
             }
             let runs = identity(Path::new(&format!("/proc/{}/exe", self.daemon))) == identity(program);
             match self.status().await {
                 Ok(status) if runs && (status.session_open || !had_session) => return Ok(()),
-                Ok(status) if runs => trouble = format!("it finds no manager: {}", status.trouble),
+                Ok(status) if runs => trouble = format!("the daemon cannot reach a manager: {}", status.trouble),
                 Ok(_) | Err(_) => startup.observe(begun.elapsed(), service::cpu_ticks(self.daemon)),
             }
             sleep(LOOK).await;
         }
-        Err(format!("after {} s {trouble}", begun.elapsed().as_secs()))
+        Err(format!("after {} s, {trouble}", begun.elapsed().as_secs()))
     }
 
     async fn status(&self) -> Result<pb::StatusResponse, Failure> {
@@ -156,11 +164,11 @@ impl Successor {
     }
 }
 
-/// How a daemon was started, to start it so again.
+/// How a daemon was started, so that it can be restarted in the same way.
 struct Before {
     daemon: i32,
     words: Vec<String>,
-    /// Where it writes what it has to say; none where that cannot be opened.
+    /// The daemon's stderr, or `None` if it cannot be opened.
     log: Option<File>,
     is_service: bool,
 }
@@ -172,17 +180,17 @@ impl Before {
         Self { daemon, words: service::words_of(daemon), log, is_service: service::has_systemd() && groups.contains("/cluster.service") }
     }
 
-    /// Ends what is left of the daemon and starts it from the program.
+    /// Stops the daemon if it is still running, and starts it again from `program`.
     async fn come_back(self, program: &Path) -> Result<(), Failure> {
         let begun = Instant::now();
         while is_alive(self.daemon) {
             let signal = if begun.elapsed() < END { Signal::SIGTERM } else { Signal::SIGKILL };
-            // One that ended meanwhile is what is wanted.
+            // It is not an error if the process has already exited.
             let _ = kill(Pid::from_raw(self.daemon), signal);
             sleep(LOOK).await;
         }
         if self.is_service {
-            // systemd may have given up, or be starting it already.
+            // systemd may have hit its restart limit, or may be restarting the daemon already.
             let _ = service::run("systemctl", &["reset-failed", "cluster"]).await;
             return service::run("systemctl", &["start", "cluster"]).await.map(drop);
         }
@@ -192,18 +200,18 @@ impl Before {
     }
 }
 
-/// Whether a process runs: one that only waits for its parent to look does not.
+/// Returns whether a process exists and is not a zombie.
 fn is_alive(process: i32) -> bool {
     let state = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
     state.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with('Z'))
 }
 
-/// Which file something is.
+/// Returns the device and inode numbers of a file.
 fn identity(path: &Path) -> Option<(u64, u64)> {
     fs::metadata(path).ok().map(|file| (file.dev(), file.ino()))
 }
 
-/// `cluster.old`, in the same folder.
+/// Appends a suffix to a path, as in `cluster.old`.
 fn beside(program: &Path, ending: &str) -> PathBuf {
     let mut name = program.as_os_str().to_owned();
     name.push(".");
@@ -211,7 +219,7 @@ fn beside(program: &Path, ending: &str) -> PathBuf {
     name.into()
 }
 
-/// Reads all, and writes it where that is wanted. Its SHA-256, hexadecimal.
+/// Reads `from` to the end, copying it to `to` if given. Returns its SHA-256 in hexadecimal.
 fn copy(mut from: impl std::io::Read, mut to: Option<&mut File>) -> Result<String, Failure> {
     let (mut chunk, mut digest) = (vec![0; CHUNK], Context::new(&SHA256));
     loop {
@@ -226,7 +234,7 @@ fn copy(mut from: impl std::io::Read, mut to: Option<&mut File>) -> Result<Strin
     }
 }
 
-/// Whether a build runs on this host at all.
+/// Checks that a binary can be executed on this host.
 fn try_out(program: &Path) -> Result<(), Failure> {
     let tried = Command::new(program).arg("--version").stdin(Stdio::null()).output();
     let why = match tried {
@@ -234,5 +242,5 @@ fn try_out(program: &Path) -> Result<(), Failure> {
         Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
         Err(error) => error.to_string(),
     };
-    Err(Failure::new("E0212", format!("that build does not run on this host: {why}")))
+    Err(Failure::new("E0212", format!("the new binary does not run on this host: {why}")))
 }

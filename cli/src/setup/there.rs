@@ -1,4 +1,5 @@
-//! The machine's end of a setup: does what the caller asks, one thing after the other, and undoes what he does not say to keep.
+//! The remote side of host setup. Handles the client's requests in order, and rolls back any
+//! changes that the client has not confirmed.
 
 use cluster_client::Failure;
 use cluster_daemon::address;
@@ -8,7 +9,7 @@ use super::begun::Begun;
 use super::{Ask, Line, Part, Standing, Tell, Told, Via, check, place, removal, service};
 use crate::print;
 
-/// Until the caller is gone.
+/// Serves requests until stdin is closed.
 pub(crate) async fn run() -> Result<(), Failure> {
     let mut asks = BufReader::new(stdin()).lines();
     let mut begun = Begun::default();
@@ -16,14 +17,14 @@ pub(crate) async fn run() -> Result<(), Failure> {
     while let Ok(Some(ask)) = asks.next_line().await {
         let answer = match serde_json::from_str(&ask) {
             Ok(ask) => answer(ask, &mut begun, &line).await,
-            Err(error) => Err(Failure::usage(format!("this is no request: {error}"))),
+            Err(error) => Err(Failure::usage(format!("invalid request: {error}"))),
         };
         say(&answer.map_or_else(|failure| Told::Failed(failure.into()), Told::Done));
     }
     if let Err(failure) = begun.undo().await {
         print::failure(&failure);
     }
-    // A read of standard input cannot be given up, and a runtime would wait for it.
+    // A read from stdin cannot be canceled, and the runtime's shutdown would wait for it.
     std::process::exit(0)
 }
 
@@ -44,7 +45,8 @@ async fn answer(ask: Ask, begun: &mut Begun, tell: Tell<'_>) -> Result<Standing,
     }
 }
 
-/// Makes the address that ssh connected to the advertised one, unless the user or the host's configuration names another. Returns whether it did.
+/// Advertises the address that ssh connected to, unless the user or the host's configuration sets
+/// another. Also returns whether that address was used.
 fn addressed(mut part: Part, via: &Via) -> Result<(Part, bool), Failure> {
     let (advertise, manager) = match &mut part {
         Part::First(first) => (&mut first.advertise, None),
@@ -60,12 +62,12 @@ fn addressed(mut part: Part, via: &Via) -> Result<(Part, bool), Failure> {
 
 fn say(told: &Told) {
     if let Ok(line) = serde_json::to_string(told) {
-        // A caller who is gone is noticed when he says nothing more.
+        // A disconnected client is detected when stdin closes.
         let _ = print::data(&format!("{line}\n"));
     }
 }
 
-/// What `uninstall` does on the host that it is typed on.
+/// Uninstalls the local host, for `uninstall` without a destination.
 pub(crate) async fn remove_here(force: bool, tell: &(dyn Fn(Line) + Send + Sync)) -> Result<(), Failure> {
     removal::remove(force, tell).await
 }

@@ -1,4 +1,4 @@
-//! Flags of the container's process that have one value. The same for `create` and `update`.
+//! Single-valued flags for the container's process, shared by `create` and `update`.
 
 use std::time::Duration;
 
@@ -8,50 +8,50 @@ use cluster_types::ContainerSpec;
 
 use super::bounds::set;
 
-/// The container's process.
+/// Settings of the container's process.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Container")]
 pub(crate) struct Process {
-    /// Replaces the image's entrypoint (words are split as a shell does)
+    /// Override the image's entrypoint (split into words like a shell command)
     #[arg(long, value_name = "COMMAND", allow_hyphen_values = true)]
     entrypoint: Option<String>,
-    /// Host name of the container
+    /// Hostname of the container
     #[arg(long, value_name = "NAME")]
     hostname: Option<String>,
-    /// Domain of the host name
+    /// Domain name of the container
     #[arg(long, value_name = "DOMAIN")]
     domainname: Option<String>,
-    /// Whether a small init is PID 1 (it reaps and forwards signals)
+    /// Run a small init as PID 1 that reaps zombies and forwards signals
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     init: Option<bool>,
-    /// Makes the root file system read-only
+    /// Mount the root file system read-only
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     read_only: Option<bool>,
-    /// Gives the container a terminal, for `cluster attach`
+    /// Allocate a pseudo-terminal, for `cluster attach`
     #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     tty: Option<bool>,
-    /// Keeps the container's input open, for `cluster attach`
+    /// Keep stdin open, for `cluster attach`
     #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     interactive: Option<bool>,
-    /// Keeps processes from gaining privileges
+    /// Prevent processes from gaining new privileges
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     no_new_privileges: Option<bool>,
-    /// Time from the stop signal to SIGKILL
+    /// Time to wait after the stop signal before sending SIGKILL
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     stop_grace_period: Option<Duration>,
-    /// Signal that asks the container to stop
+    /// Signal used to stop the container
     #[arg(long, value_name = "SIGNAL")]
     stop_signal: Option<String>,
-    /// User and group, names or numbers
+    /// User and group to run as, by name or ID
     #[arg(short, long, value_name = "USER[:GROUP]")]
     user: Option<String>,
-    /// Working directory
+    /// Working directory inside the container
     #[arg(short, long, value_name = "DIR")]
     workdir: Option<String>,
 }
 
 impl Process {
-    /// Sets what was given. An empty text takes the image's own again.
+    /// Applies the flags that were given. An empty string restores the default.
     pub(crate) fn apply(&self, container: &mut ContainerSpec) -> Result<(), String> {
         if let Some(entrypoint) = &self.entrypoint {
             container.command = Some(words::split(entrypoint)?).filter(|words| !words.is_empty());

@@ -1,4 +1,4 @@
-//! The flags of `service create` and the spec that they make.
+//! The flags of `service create`, and their conversion to a service spec.
 
 use std::path::PathBuf;
 
@@ -20,70 +20,76 @@ use super::{env, mount};
 /// Flags of `service create`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct CreateFlags {
-    /// Name of the service; made up from the image when absent
+    /// Service name [default: generated from the image name]
     #[arg(long)]
     name: Option<String>,
-    /// Number of tasks; of a job: how many complete
+    /// Number of tasks; for a job, the number that must complete
     #[arg(long, value_name = "N")]
     replicas: Option<u64>,
-    /// replicated (a number of tasks), global (one on each node), or tasks that are to end: replicated-job or global-job
+    /// Service mode: replicated (a fixed number of tasks), global (one task per node), or
+    /// replicated-job or global-job (tasks that run to completion)
     #[arg(long, value_name = "MODE", value_parser = mode, default_value = "replicated", hide_default_value = true)]
     mode: Mode,
-    /// Publish a port on every node: [PUBLISHED:]TARGET[/udp], ranges too; on the tasks' nodes: mode=host,target=80,published=8080
+    /// Publish a port or port range on every node: [PUBLISHED:]TARGET[/udp]. To publish only on the
+    /// tasks' nodes: mode=host,target=80,published=8080
     #[arg(short, long, value_name = "PORT", value_parser = publish)]
     publish: Vec<Publish>,
-    /// Serve it on every host, with a certificate: https://HOST[/PATH][,port=PORT][,OPTION…], or http:// without
+    /// Route HTTP requests from every host to the service:
+    /// https://HOST[/PATH][,port=PORT][,OPTION…]. An https:// route gets a certificate; use http://
+    /// for no TLS
     #[arg(long, value_name = "URL")]
     route: Vec<Route>,
-    /// Environment variable; KEY alone takes the value from here
+    /// Set an environment variable; KEY alone copies the value from your environment
     #[arg(short, long, value_name = "KEY=VALUE")]
     env: Vec<String>,
-    /// File of environment variables
+    /// Read environment variables from a file
     #[arg(long, value_name = "FILE")]
     env_file: Vec<PathBuf>,
-    /// Mount, such as type=bind,source=/data,target=/data,readonly
+    /// Add a mount, such as type=bind,source=/data,target=/data,readonly
     #[arg(long, value_name = "MOUNT", value_parser = mount::mount)]
     mount: Vec<Mount>,
-    /// Secret: its name, or source=db,target=/etc/db,uid=100,gid=100,mode=0400
+    /// Mount a secret: NAME, or source=db,target=/etc/db,uid=100,gid=100,mode=0400
     #[arg(long, value_name = "SECRET", value_parser = |text: &str| given(ValueKind::Secret, text))]
     secret: Vec<ValueMount>,
-    /// Config: its name, or source=web,target=/etc/nginx/nginx.conf
+    /// Mount a config: NAME, or source=web,target=/etc/nginx/nginx.conf
     #[arg(long, value_name = "CONFIG", value_parser = |text: &str| given(ValueKind::Config, text))]
     config: Vec<ValueMount>,
-    /// Network: its name, or name=back,alias=db,ip=ADDRESS; the default one when absent. host and none: no network of the cluster. service:NAME: that of another service's containers, beside them
+    /// Attach to a network instead of the default one: NAME, or name=back,alias=db,ip=ADDRESS. Use
+    /// host for the host's network, none for no network, or service:NAME to share the network of
+    /// another service's containers
     #[arg(long, alias = "net", value_name = "NETWORK", value_parser = network)]
     network: Vec<NetworkFlag>,
-    /// Label of the service
+    /// Set a service label
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = value::pair)]
     label: Vec<(String, String)>,
-    /// Label of its containers
+    /// Set a container label
     #[arg(long, value_name = "KEY=VALUE", value_parser = value::pair)]
     container_label: Vec<(String, String)>,
-    /// Line of /etc/hosts
+    /// Add an entry to /etc/hosts
     #[arg(long = "host", id = "extra_host", value_name = "NAME:ADDRESS", value_parser = value::host)]
     host: Vec<String>,
-    /// Name server
+    /// Set a custom DNS server
     #[arg(long, value_name = "ADDRESS")]
     dns: Vec<String>,
-    /// Domain in which names are looked for that are not found as they are
+    /// Set a DNS search domain
     #[arg(long, value_name = "DOMAIN")]
     dns_search: Vec<String>,
-    /// Option of the name resolver, such as timeout:2
+    /// Set a DNS resolver option, such as timeout:2
     #[arg(long, value_name = "OPTION")]
     dns_option: Vec<String>,
-    /// Supplementary group
+    /// Add a supplementary group
     #[arg(long, value_name = "GROUP")]
     group: Vec<String>,
-    /// Capability beyond the default set
+    /// Add a Linux capability
     #[arg(long, value_name = "CAPABILITY", value_parser = value::capability)]
     cap_add: Vec<String>,
-    /// Capability taken from the default set
+    /// Drop a Linux capability
     #[arg(long, value_name = "CAPABILITY", value_parser = value::capability)]
     cap_drop: Vec<String>,
-    /// Kernel parameter
+    /// Set a kernel parameter
     #[arg(long, value_name = "KEY=VALUE", value_parser = value::pair)]
     sysctl: Vec<(String, String)>,
-    /// Limit of the process, such as nofile=1024:4096
+    /// Set a ulimit, such as nofile=1024:4096
     #[arg(long, value_name = "LIMIT", value_parser = value::ulimit)]
     ulimit: Vec<Ulimit>,
     #[command(flatten)]
@@ -92,30 +98,30 @@ pub(crate) struct CreateFlags {
     places: Places,
     #[command(flatten)]
     shared: Shared,
-    /// Image, then the arguments of its command
+    /// Image to run, followed by the arguments for its command
     #[arg(value_name = "IMAGE", required = true, num_args = 1.., trailing_var_arg = true)]
     image: Vec<String>,
 }
 
 impl CreateFlags {
-    /// Fails when a flag was given that is not honoured yet.
+    /// Fails if an unsupported flag was given.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         self.shared.check()
     }
 
-    /// Whether the image's tag is looked up.
+    /// Returns whether the image tag is resolved to a digest.
     pub(crate) fn resolve(&self) -> Resolve {
         self.shared.resolve(true)
     }
 
-    /// The networks that are named.
+    /// Returns the names of the networks given with `--network`.
     pub(crate) fn networks(&self) -> impl Iterator<Item = &str> {
         self.network.iter().filter_map(NetworkFlag::reference)
     }
 
-    /// The spec that the flags make; `made_up` ends the name where none was given.
+    /// Builds the spec. `made_up` is the suffix of the generated name if `--name` was not given.
     pub(crate) fn spec(self, made_up: &str, networks: &NetworkIds) -> Result<ServiceSpec, Failure> {
-        let (image, args) = self.image.split_first().ok_or_else(|| Failure::usage("give an image"))?;
+        let (image, args) = self.image.split_first().ok_or_else(|| Failure::usage("an image is required"))?;
         let mode = self.mode.with(self.replicas).map_err(Failure::usage)?;
         let (placement, generic) = self.places.into_parts();
         let mut container = ContainerSpec {
@@ -152,7 +158,7 @@ impl CreateFlags {
     }
 }
 
-/// `nginx-x7k2` from `docker.io/library/nginx:1.27`.
+/// Generates a name such as `nginx-x7k2` from `docker.io/library/nginx:1.27`.
 fn name_from(image: &str, made_up: &str) -> String {
     let last = image.split('@').next().unwrap_or(image).rsplit('/').next().unwrap_or(image);
     let word: String = last.split(':').next().unwrap_or(last).chars().filter(|c| c.is_ascii_alphanumeric() || *c == '-').take(40).collect();

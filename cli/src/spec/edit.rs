@@ -1,4 +1,4 @@
-//! Applies the flags of `service update` to the spec that a service has.
+//! Applies the flags of `service update` to a service's current spec.
 
 use cluster_client::Failure;
 use cluster_client::spec::words;
@@ -10,7 +10,7 @@ use super::update::UpdateFlags;
 use super::{env, network};
 use crate::render::row;
 
-/// The new spec. What is not named stays.
+/// Returns the new spec. Settings without a flag are unchanged.
 pub(crate) fn edit(flags: &UpdateFlags, networks: &NetworkIds, old: &ServiceSpec) -> Result<ServiceSpec, Failure> {
     let mut spec = old.clone();
     if let Some(replicas) = flags.replicas {
@@ -28,7 +28,8 @@ pub(crate) fn edit(flags: &UpdateFlags, networks: &NetworkIds, old: &ServiceSpec
     container(flags, &mut spec.task.container)?;
     flags.shared.apply(&mut spec).map_err(Failure::usage)?;
     spec.task.force_update += u64::from(flags.force);
-    // What needs no new containers begins no update, and one that is under way goes on as it was asked for.
+    // A change that needs no new containers starts no update, so an update in progress keeps its
+    // canary settings.
     if spec.task == old.task && spec.ports == old.ports && flags.image.is_none() && !flags.shared.rollout.names_canaries() {
         let kept = if spec.routes.is_empty() { UpdateConfig { canary_share: None, judge: None, ..old.update } } else { old.update };
         spec.update = spec.update.with_canaries_of(kept);
@@ -36,7 +37,7 @@ pub(crate) fn edit(flags: &UpdateFlags, networks: &NetworkIds, old: &ServiceSpec
     Ok(spec)
 }
 
-/// The same with new tasks, without canaries.
+/// Returns a spec that replaces all tasks without changing them, and without canaries.
 pub(crate) fn forced(old: &ServiceSpec) -> ServiceSpec {
     let mut spec = old.clone();
     spec.task.force_update += 1;
@@ -44,14 +45,14 @@ pub(crate) fn forced(old: &ServiceSpec) -> ServiceSpec {
     spec
 }
 
-/// The mode with another number of replicas; a global service has none.
+/// Returns the mode with a new replica count. Fails for a global service.
 pub(crate) fn scaled(spec: &ServiceSpec, replicas: u64) -> Result<ServiceMode, Failure> {
     match spec.mode {
         ServiceMode::Replicated { .. } => Ok(ServiceMode::Replicated { replicas }),
         ServiceMode::ReplicatedJob { max_concurrent, .. } => Ok(ServiceMode::ReplicatedJob { max_concurrent, total: replicas }),
         ServiceMode::Global | ServiceMode::GlobalJob => {
-            Err(Failure::new("E0202", format!("{} is a global service: it runs once on each node", spec.name))
-                .fix("choose its nodes with labels and --constraint-add instead of a number"))
+            Err(Failure::new("E0202", format!("cannot scale {}: it is a global service, which runs one task per node", spec.name))
+                .fix("select its nodes with labels and --constraint-add instead"))
         }
     }
 }
@@ -61,7 +62,7 @@ fn ports(flags: &UpdateFlags, spec: &mut ServiceSpec) -> Result<(), Failure> {
     let meant = spec.ports.iter().find(outside).map(|port| port.target);
     take(&mut spec.ports, "publish-rm", &flags.publish_rm, |gone, port| gone.means(port), |port| row::ports(&[*port])).map_err(
         |failure| {
-            let fix = |target| format!("the flag takes the container's port: cluster service update --publish-rm {target} {}", spec.name);
+            let fix = |target| format!("this flag takes the target (container) port: cluster service update --publish-rm {target} {}", spec.name);
             meant.map(fix).into_iter().fold(failure, Failure::fix)
         },
     )?;
@@ -112,7 +113,7 @@ fn container(flags: &UpdateFlags, container: &mut ContainerSpec) -> Result<(), F
     flags.devices.apply(container)
 }
 
-/// A target has one secret or config: another one there takes its place.
+/// Removes and adds secrets or configs. A new one replaces an existing one with the same target.
 fn values(container: &mut ContainerSpec, kind: ValueKind, flag: &str, gone: &[String], new: &[ValueMount]) -> Result<(), Failure> {
     let means = |gone: &String, value: &ValueMount| [&value.name, &value.target].contains(&gone);
     let (mut own, others): (Vec<_>, Vec<_>) = std::mem::take(&mut container.values).into_iter().partition(|value| value.kind == kind);
@@ -122,12 +123,13 @@ fn values(container: &mut ContainerSpec, kind: ValueKind, flag: &str, gone: &[St
     Ok(())
 }
 
-/// Whether `gone` (`NAME` or `NAME:ADDRESS`) means the line `NAME:ADDRESS`.
+/// Returns whether `gone` (`NAME` or `NAME:ADDRESS`) matches the entry `NAME:ADDRESS`.
 fn is_host(line: &str, gone: &str) -> bool {
     line == gone || line.split_once(':').is_some_and(|(name, _)| name == gone)
 }
 
-/// As docker: adding one that was dropped only undoes the drop, and the other way round.
+/// Applies `--cap-add` and `--cap-drop`. As in Docker, adding a dropped capability only undoes the
+/// drop, and vice versa.
 fn capabilities(flags: &UpdateFlags, container: &mut ContainerSpec) {
     for capability in &flags.cap_add {
         toggle(capability, &mut container.cap_drop, &mut container.cap_add);

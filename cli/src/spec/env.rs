@@ -1,11 +1,12 @@
-//! `--env KEY=VALUE`, `--env KEY` (the value that the variable has here) and `--env-file`.
+//! Parses `--env KEY=VALUE`, `--env KEY` (which copies the value from the caller's environment) and
+//! `--env-file`.
 
 use std::collections::HashMap;
 use std::path::Path;
 
 use cluster_client::Failure;
 
-/// All variables of the files, then of the flags, which win over them.
+/// Returns the environment variables from `files` and `flags`. Flags override files.
 pub(crate) fn variables(files: &[std::path::PathBuf], flags: &[String]) -> Result<Vec<String>, Failure> {
     let mut variables = Vec::new();
     for path in files {
@@ -16,7 +17,7 @@ pub(crate) fn variables(files: &[std::path::PathBuf], flags: &[String]) -> Resul
     Ok(variables)
 }
 
-/// Puts each `KEY=VALUE` in, in place of an earlier one of that key.
+/// Adds each `KEY=VALUE`, replacing an earlier entry with the same key.
 pub(crate) fn merge(variables: &mut Vec<String>, new: impl IntoIterator<Item = String>) {
     let place = |(place, variable): (usize, &String)| (key(variable).to_owned(), place);
     let mut places: HashMap<String, usize> = variables.iter().enumerate().map(place).collect();
@@ -30,7 +31,7 @@ pub(crate) fn merge(variables: &mut Vec<String>, new: impl IntoIterator<Item = S
     }
 }
 
-/// The key of `KEY=VALUE`.
+/// Returns the key of `KEY=VALUE`.
 pub(crate) fn key(variable: &str) -> &str {
     variable.split_once('=').map_or(variable, |(key, _)| key)
 }
@@ -43,14 +44,15 @@ fn lines(path: &Path, text: &str) -> Result<Vec<String>, Failure> {
             continue;
         }
         if key(line).is_empty() || key(line).contains(char::is_whitespace) {
-            return Err(Failure::usage(format!("{}:{number}: `{}` is not a variable's name", path.display(), key(line))));
+            return Err(Failure::usage(format!("{}:{number}: `{}` is not a valid variable name", path.display(), key(line))));
         }
         variables.extend(resolve(line));
     }
     Ok(variables)
 }
 
-/// A name alone takes the value from here; one that is not set here is left out, as docker does.
+/// Completes a bare name with its value from the environment. As in Docker, an unset variable is
+/// omitted.
 fn resolve(variable: &str) -> Option<String> {
     if variable.contains('=') {
         return Some(variable.to_owned());
@@ -69,11 +71,11 @@ mod tests {
         std::fs::write(&path, "# comment\n\nA=1\n  B=two words\nA=3\nNOT_SET_ANYWHERE_4711\n").unwrap();
         let variables = variables(std::slice::from_ref(&path), &["B=4".to_owned(), "C=".to_owned()]).unwrap();
         assert_eq!(variables, ["A=3", "B=4", "C="]);
-        // As many as a generated file may have: looked up, not searched for.
+        // A generated file can be this large, so merging must not be quadratic.
         let many: String = (0..200_000).map(|number| format!("KEY_{}=value\n", number % 150_000)).collect();
         std::fs::write(&path, many).unwrap();
         assert_eq!(super::variables(std::slice::from_ref(&path), &[]).unwrap().len(), 150_000);
         std::fs::write(&path, "A 1=2\n").unwrap();
-        assert!(super::variables(&[path], &[]).unwrap_err().to_string().contains("env:1: `A 1` is not a variable's name"));
+        assert!(super::variables(&[path], &[]).unwrap_err().to_string().contains("env:1: `A 1` is not a valid variable name"));
     }
 }

@@ -1,6 +1,7 @@
-//! The flag that a field of a spec is given with: managers name fields, people know flags.
+//! Maps spec fields to the flags that set them, because managers report errors by field but users
+//! know the flags.
 
-/// Fields whose flag is not their own name. Of several beginnings that fit, the first counts.
+/// Field path prefixes and their flags. The first matching prefix wins.
 const FLAGS: &[(&str, &str)] = &[
     ("mode.max_concurrent", "--max-concurrent"),
     ("mode.replicas", "--replicas"),
@@ -49,12 +50,13 @@ const FLAGS: &[(&str, &str)] = &[
     ("subnet", "--subnet"),
 ];
 
-/// The flag for `spec.task.limits.nano_cpus`; the field itself where there is none.
+/// Returns the flag for a field such as `spec.task.limits.nano_cpus`, or the field's path if it has
+/// no flag.
 pub(crate) fn flag(field: &str) -> String {
     let Some(path) = field.strip_prefix("spec.") else { return field.to_owned() };
     let found = FLAGS.iter().find_map(|(beginning, flag)| Some((*flag, path.strip_prefix(beginning)?)));
     match found {
-        // The rest is the flag's own name.
+        // The rest of the path completes the flag name.
         Some((flag, rest)) if flag.ends_with('-') => {
             format!("{flag}{}", rest.split(['.', '[']).next().unwrap_or(rest).replace('_', "-"))
         }

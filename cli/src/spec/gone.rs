@@ -1,15 +1,15 @@
-//! What an update is to take away must be there. A port that stays open because its number was the wrong one is no success: the error
-//! names what there is.
+//! Handles the `--*-rm` flags of an update. Removing something that does not exist is an error that
+//! lists the existing items, so that a mistyped port, for example, does not silently stay open.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use cluster_client::{Exit, Failure};
 
-/// Most things that an error names.
+/// The maximum number of items listed in an error.
 const NAMED: usize = 20;
 
-/// Takes the items away that `gone` means. Each of `gone` must mean one.
+/// Removes the items that match an entry of `gone`. Every entry must match at least one item.
 pub(super) fn take<T, G: Display>(
     items: &mut Vec<T>,
     flag: &str,
@@ -24,7 +24,7 @@ pub(super) fn take<T, G: Display>(
     Ok(())
 }
 
-/// The same for what has keys.
+/// Removes keys from a map. Every key must exist.
 pub(crate) fn take_keys<V>(items: &mut BTreeMap<String, V>, flag: &str, gone: &[String]) -> Result<(), Failure> {
     if let Some(missing) = gone.iter().find(|key| !items.contains_key(*key)) {
         return Err(nothing(flag, missing, items.keys().cloned()));
@@ -33,13 +33,13 @@ pub(crate) fn take_keys<V>(items: &mut BTreeMap<String, V>, flag: &str, gone: &[
     Ok(())
 }
 
-/// The failure when there is nothing to take away.
+/// Returns the error for a removal that matches nothing.
 pub(super) fn nothing(flag: &str, missing: &impl Display, has: impl Iterator<Item = String>) -> Failure {
     let has: Vec<String> = has.collect();
     let more = if has.len() > NAMED { format!(" and {} more", has.len() - NAMED) } else { String::new() };
     let has = has.into_iter().take(NAMED).collect::<Vec<_>>().join(", ");
-    let has = if has.is_empty() { "it has none".to_owned() } else { format!("it has {has}{more}") };
-    Failure::usage(format!("--{flag} {missing}: there is no such one to take away"))
+    let has = if has.is_empty() { "current values: none".to_owned() } else { format!("current values: {has}{more}") };
+    Failure::usage(format!("--{flag} {missing}: no such entry"))
         .exit(Exit::NotFound)
         .cause(has)
         .note("Nothing was changed.")

@@ -1,4 +1,4 @@
-//! Flags of health and readiness checks. The same for `create` and `update`.
+//! Flags for health and readiness checks, shared by `create` and `update`.
 
 use std::time::Duration;
 
@@ -6,51 +6,53 @@ use clap::Args;
 use cluster_client::spec::value;
 use cluster_types::{ContainerSpec, HealthSpec, HealthTest};
 
-/// What `--no-healthcheck` leaves no place for.
+/// The flags that conflict with `--no-healthcheck`.
 const TIMES_AND_LINE: [&str; 6] =
     ["health_cmd", "health_interval", "health_timeout", "health_retries", "health_start_period", "health_start_interval"];
 
-/// How a container is asked whether it lives and whether it takes traffic.
+/// Health and readiness checks.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Health")]
 pub(crate) struct Health {
-    /// Shell line that says whether the container lives; one that does not is replaced
+    /// Shell command that checks the container's health; an unhealthy container is replaced
     #[arg(long, value_name = "LINE", allow_hyphen_values = true)]
     health_cmd: Option<String>,
-    /// Time between two probes
+    /// Time between health checks
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     health_interval: Option<Duration>,
-    /// A probe that takes longer has failed
+    /// Maximum time for one health check
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     health_timeout: Option<Duration>,
-    /// Failures in a row that make it unhealthy
+    /// Consecutive failures after which the container is unhealthy
     #[arg(long, value_name = "N")]
     health_retries: Option<u32>,
-    /// Failures within this time after the start do not count
+    /// Initial period during which failed health checks are not counted
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     health_start_period: Option<Duration>,
-    /// Time between two probes during the start period
+    /// Time between health checks during the start period
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     health_start_interval: Option<Duration>,
-    /// No health check, whatever the image says
+    /// Disable the health check, including one defined by the image
     #[arg(long, conflicts_with_all = TIMES_AND_LINE)]
     no_healthcheck: bool,
-    /// Shell line that says whether it takes traffic; one that does not stays, without traffic
+    /// Shell command that checks whether the container is ready; an unready container keeps running
+    /// but receives no traffic
     #[arg(long, value_name = "LINE", allow_hyphen_values = true)]
     readiness_cmd: Option<String>,
-    /// Time between two probes
+    /// Time between readiness checks
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     readiness_interval: Option<Duration>,
-    /// A probe that takes longer has failed
+    /// Maximum time for one readiness check
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     readiness_timeout: Option<Duration>,
-    /// Failures in a row that take it out of the traffic
+    /// Consecutive failures after which the container stops receiving traffic
     #[arg(long, value_name = "N")]
     readiness_retries: Option<u32>,
 }
 
 impl Health {
-    /// Sets what was given. An empty line takes the image's own check again, and of readiness none.
+    /// Applies the flags that were given. An empty command restores the image's health check, or
+    /// removes the readiness check.
     pub(crate) fn apply(&self, container: &mut ContainerSpec) -> Result<(), String> {
         self.liveness(&mut container.health);
         self.readiness(&mut container.readiness)
@@ -70,7 +72,7 @@ impl Health {
         over(&mut health.retries, self.health_retries);
         over(&mut health.start_period, self.health_start_period);
         over(&mut health.start_interval, self.health_start_interval);
-        // As docker: who sets how to check wants a check.
+        // As in Docker, setting any health option enables a disabled check again.
         if *health != before && health.test == HealthTest::None {
             health.test = HealthTest::Inherit;
         }
@@ -84,7 +86,7 @@ impl Health {
         }
         let timed = self.readiness_interval.is_some() || self.readiness_timeout.is_some() || self.readiness_retries.is_some();
         match readiness {
-            None if timed => Err("there is no readiness check: give --readiness-cmd".to_owned()),
+            None if timed => Err("the service has no readiness check: add one with --readiness-cmd".to_owned()),
             None => Ok(()),
             Some(check) => {
                 over(&mut check.interval, self.readiness_interval);
@@ -96,7 +98,7 @@ impl Health {
     }
 }
 
-/// Sets an optional field when there is a value for it.
+/// Overwrites an optional field if `value` is `Some`.
 fn over<T: Copy>(field: &mut Option<T>, value: Option<T>) {
     *field = value.or(*field);
 }

@@ -1,4 +1,5 @@
-//! Flags of `docker run` that open a container to its host. Who may give them is the managers' to say.
+//! The `docker run` flags that give a container access to its host. The managers decide who may use
+//! them.
 
 use clap::Args;
 use cluster_client::Failure;
@@ -10,35 +11,37 @@ use super::bounds::set;
 use super::edit::add;
 use super::gone::take;
 
-/// Those with one value. The same for `create` and `update`.
+/// The single-valued host access flags, shared by `create` and `update`.
 #[derive(Debug, Clone, Default, Args)]
-#[command(next_help_heading = "Access to the host")]
+#[command(next_help_heading = "Host access")]
 pub(crate) struct Opening {
-    /// Gives the container all devices and privileges of its host
+    /// Give the container all privileges and access to all host devices
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     privileged: Option<bool>,
-    /// Whose processes the container sees: host, or private (its own)
-    #[arg(long, value_name = "WHOSE", value_parser = is_hosts)]
+    /// PID namespace to use: host or private
+    #[arg(long, value_name = "MODE", value_parser = is_hosts)]
     pid: Option<bool>,
-    /// Whose shared memory it uses: host, or private
-    #[arg(long, value_name = "WHOSE", value_parser = is_hosts)]
+    /// IPC namespace to use: host or private
+    #[arg(long, value_name = "MODE", value_parser = is_hosts)]
     ipc: Option<bool>,
-    /// Whose host name it has: host, or private
-    #[arg(long, value_name = "WHOSE", value_parser = is_hosts)]
+    /// UTS (hostname) namespace to use: host or private
+    #[arg(long, value_name = "MODE", value_parser = is_hosts)]
     uts: Option<bool>,
-    /// Whose control groups it sees: host, or private
-    #[arg(long, value_name = "WHOSE", value_parser = is_hosts)]
+    /// Cgroup namespace to use: host or private
+    #[arg(long, value_name = "MODE", value_parser = is_hosts)]
     cgroupns: Option<bool>,
-    /// Docker's security options: seccomp=unconfined (or builtin), systempaths=unconfined, no-new-privileges
+    /// Set a security option: seccomp=unconfined, seccomp=builtin, systempaths=unconfined or
+    /// no-new-privileges
     #[arg(long, value_name = "OPTION", value_parser = security)]
     security_opt: Vec<SecurityOption>,
-    /// What it may do where it mounts /var/run/docker.sock: none, read (when absent), or full: as much as root on every host
+    /// Access granted through a mounted /var/run/docker.sock: none, read (default), or full
+    /// (equivalent to root on every host)
     #[arg(long, value_name = "ACCESS", value_parser = ["none", "read", "full"], hide_possible_values = true)]
     docker_access: Option<String>,
 }
 
 impl Opening {
-    /// Sets what was given.
+    /// Applies the flags that were given.
     pub(crate) fn apply(&self, container: &mut ContainerSpec) {
         container.labels.extend(self.docker_access.clone().map(|access| (DOCKER_ACCESS_LABEL.to_owned(), access)));
         let isolation = &mut container.isolation;
@@ -65,44 +68,44 @@ impl Opening {
 
 /// The devices of a new service.
 #[derive(Debug, Clone, Default, Args)]
-#[command(next_help_heading = "Access to the host")]
+#[command(next_help_heading = "Host access")]
 pub(crate) struct Devices {
-    /// Device of the host, or a folder with some: /dev/snd, or SOURCE:TARGET:rwm
+    /// Add a host device or a directory of devices, such as /dev/snd or SOURCE:TARGET:rwm
     #[arg(long, value_name = "DEVICE", value_parser = device)]
     device: Vec<DeviceMount>,
-    /// Further devices that it may use, such as "c 189:* rmw"
+    /// Add a device cgroup rule, such as "c 189:* rmw"
     #[arg(long, value_name = "RULE")]
     device_cgroup_rule: Vec<String>,
 }
 
 impl Devices {
-    /// Gives them to a container.
+    /// Sets the container's devices and device rules.
     pub(crate) fn apply(self, container: &mut ContainerSpec) {
         container.isolation.devices = self.device;
         container.isolation.device_rules = self.device_cgroup_rule;
     }
 }
 
-/// Changes of a service's devices.
+/// Changes to a service's devices.
 #[derive(Debug, Clone, Default, Args)]
-#[command(next_help_heading = "Access to the host")]
+#[command(next_help_heading = "Host access")]
 pub(crate) struct OtherDevices {
-    /// Add a device of the host
+    /// Add a host device
     #[arg(long, value_name = "DEVICE", value_parser = device)]
     device_add: Vec<DeviceMount>,
-    /// Take a device away
+    /// Remove a device
     #[arg(long, value_name = "DEVICE")]
     device_rm: Vec<String>,
-    /// Add a rule for further devices
+    /// Add a device cgroup rule
     #[arg(long, value_name = "RULE")]
     device_cgroup_rule_add: Vec<String>,
-    /// Take such a rule away
+    /// Remove a device cgroup rule
     #[arg(long, value_name = "RULE")]
     device_cgroup_rule_rm: Vec<String>,
 }
 
 impl OtherDevices {
-    /// Changes them.
+    /// Applies the removals, then the additions.
     pub(crate) fn apply(&self, container: &mut ContainerSpec) -> Result<(), Failure> {
         let (devices, rules) = (&mut container.isolation.devices, &mut container.isolation.device_rules);
         let means = |gone: &String, device: &DeviceMount| [&device.source, &device.target].contains(&gone);
@@ -119,19 +122,19 @@ fn is_hosts(text: &str) -> Result<bool, String> {
     match text {
         "host" => Ok(true),
         "" | "private" | "shareable" => Ok(false),
-        other => Err(format!("`{other}` is neither host nor private: what is another container's cannot be shared yet")),
+        other => Err(format!("invalid namespace mode `{other}`: use host or private (sharing another container's namespace is not supported yet)")),
     }
 }
 
 fn security(text: &str) -> Result<SecurityOption, String> {
     match SecurityOption::parse(text) {
-        Some(SecurityOption::Missing) => Err(format!("`{text}`: containers have neither AppArmor nor SELinux here; leave it out")),
+        Some(SecurityOption::Missing) => Err(format!("`{text}`: AppArmor and SELinux are not supported; remove this option")),
         Some(option) => Ok(option),
         None => Err(format!("`{text}` is not supported: use seccomp=unconfined, systempaths=unconfined or no-new-privileges")),
     }
 }
 
-/// `SOURCE[:TARGET][:ACCESS]`, or a CDI name such as `vendor.com/gpu=0`.
+/// Parses `SOURCE[:TARGET][:ACCESS]`, or a CDI name such as `vendor.com/gpu=0`.
 fn device(text: &str) -> Result<DeviceMount, String> {
     let parts: Vec<&str> = text.split(':').collect();
     let (source, target, access) = match *parts.as_slice() {
@@ -140,7 +143,7 @@ fn device(text: &str) -> Result<DeviceMount, String> {
         [source, access] if is_access(access) => (source, source, access),
         [source, target] => (source, target, "rwm"),
         [source, target, access] => (source, target, access),
-        _ => return Err(format!("`{text}` is not a device: write SOURCE:TARGET:rwm")),
+        _ => return Err(format!("invalid device `{text}`: use SOURCE:TARGET:rwm")),
     };
     Ok(DeviceMount { source: source.to_owned(), target: target.to_owned(), access: access.to_owned() })
 }

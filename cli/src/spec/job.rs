@@ -1,32 +1,34 @@
-//! Flags of jobs: how many are to complete, and when they run by themselves.
+//! Flags for jobs: the service mode, concurrency and the cron schedule.
 
 use clap::Args;
 use cluster_types::{Overlap, Schedule, ServiceMode, ServiceSpec};
 
 use super::bounds::set;
 
-/// When a job runs by itself. The same for `create` and `update`.
+/// A job's concurrency and schedule, shared by `create` and `update`.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Jobs")]
 pub(crate) struct Job {
-    /// Most tasks of a job at the same time
+    /// Maximum number of job tasks that run at the same time
     #[arg(long, value_name = "N")]
     max_concurrent: Option<u64>,
-    /// Run the job by the clock: five or six fields of cron, such as "0 3 * * *"; empty: never by itself
+    /// Run the job on a cron schedule (five or six fields), such as "0 3 * * *"; an empty value
+    /// removes the schedule
     #[arg(long, value_name = "CRON")]
     schedule: Option<String>,
     /// Time zone of the schedule, such as Europe/Zurich
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
-    /// What happens when it is due while its last run goes on: forbid (it is left out) or replace (the last run is stopped)
+    /// Action when a run is due while the previous one is still active: forbid (skip the new run)
+    /// or replace (stop the previous run)
     #[arg(long, value_name = "RULE", value_parser = overlap)]
     overlap: Option<Overlap>,
 }
 
-/// Zone of a schedule that names none.
+/// The default time zone of a schedule.
 const ZONE: &str = "UTC";
 
-/// What `--mode` says of a new service.
+/// The value of `--mode`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
     Replicated,
@@ -36,14 +38,15 @@ pub(crate) enum Mode {
 }
 
 impl Mode {
-    /// With the number that was given. As docker: of a job it is how many complete, and how many run at the same time.
+    /// Combines the mode with `--replicas`. As in Docker, for a job this sets both the total
+    /// completions and the concurrency.
     pub(crate) fn with(self, replicas: Option<u64>) -> Result<ServiceMode, String> {
         let count = replicas.unwrap_or(1);
         match self {
             Self::Replicated => Ok(ServiceMode::Replicated { replicas: count }),
             Self::ReplicatedJob => Ok(ServiceMode::ReplicatedJob { max_concurrent: count, total: count }),
             Self::Global | Self::GlobalJob if replicas.is_some() => {
-                Err("--replicas is for --mode replicated and replicated-job".to_owned())
+                Err("--replicas requires --mode replicated or replicated-job".to_owned())
             }
             Self::Global => Ok(ServiceMode::Global),
             Self::GlobalJob => Ok(ServiceMode::GlobalJob),
@@ -51,32 +54,32 @@ impl Mode {
     }
 }
 
-/// `--mode`.
+/// Parses `--mode`.
 pub(crate) fn mode(text: &str) -> Result<Mode, String> {
     match text {
         "replicated" => Ok(Mode::Replicated),
         "global" => Ok(Mode::Global),
         "replicated-job" => Ok(Mode::ReplicatedJob),
         "global-job" => Ok(Mode::GlobalJob),
-        other => Err(format!("`{other}` is no mode: use replicated, global, replicated-job or global-job")),
+        other => Err(format!("invalid mode `{other}`: use replicated, global, replicated-job or global-job")),
     }
 }
 
-/// `--overlap`.
+/// Parses `--overlap`.
 fn overlap(text: &str) -> Result<Overlap, String> {
     match text {
         "forbid" => Ok(Overlap::Forbid),
         "replace" => Ok(Overlap::Replace),
-        other => Err(format!("`{other}` is no rule for overlaps: use forbid or replace")),
+        other => Err(format!("invalid overlap policy `{other}`: use forbid or replace")),
     }
 }
 
 impl Job {
-    /// Sets what was given.
+    /// Applies the flags that were given.
     pub(crate) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), String> {
         match (&mut spec.mode, self.max_concurrent) {
             (ServiceMode::ReplicatedJob { max_concurrent, .. }, Some(most)) => *max_concurrent = most,
-            (_, Some(_)) => return Err("--max-concurrent is for --mode replicated-job".to_owned()),
+            (_, Some(_)) => return Err("--max-concurrent requires --mode replicated-job".to_owned()),
             (_, None) => {}
         }
         match self.schedule.as_deref().map(str::trim) {
@@ -89,7 +92,7 @@ impl Job {
                 });
                 cron.clone_into(&mut schedule.cron);
             }
-            Some(_) => return Err("--schedule is for jobs: give --mode replicated-job or global-job".to_owned()),
+            Some(_) => return Err("--schedule requires --mode replicated-job or global-job".to_owned()),
             None => {}
         }
         match &mut spec.schedule {
@@ -98,7 +101,7 @@ impl Job {
                 set(&mut schedule.overlap, self.overlap);
             }
             None if self.time_zone.is_some() || self.overlap.is_some() => {
-                return Err("--time-zone and --overlap are for jobs with a --schedule".to_owned());
+                return Err("--time-zone and --overlap require a job with a --schedule".to_owned());
             }
             None => {}
         }

@@ -1,4 +1,5 @@
-//! `--mount type=bind,source=/data,target=/data,readonly` and `--mount source=data,target=/data`.
+//! Parses `--mount`, such as `type=bind,source=/data,target=/data,readonly` or
+//! `source=data,target=/data`.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ struct Parts {
     volume: VolumeMount,
 }
 
-/// Reads a mount in docker's form.
+/// Parses a mount in Docker's syntax.
 pub(crate) fn mount(text: &str) -> Result<Mount, String> {
     let mut parts = Parts::default();
     for part in fields(text) {
@@ -26,7 +27,8 @@ pub(crate) fn mount(text: &str) -> Result<Mount, String> {
     Ok(Mount { read_only: parts.read_only, kind: parts.kind(text)?, target })
 }
 
-/// The parts between commas. As in docker's, one that is in quotes may have commas itself: `"volume-opt=o=addr=10.0.0.1,rw"`.
+/// Splits at commas. As in Docker, a quoted field may contain commas:
+/// `"volume-opt=o=addr=10.0.0.1,rw"`.
 fn fields(text: &str) -> Vec<String> {
     let (mut parts, mut quoted) = (vec![String::new()], false);
     for c in text.chars() {
@@ -55,11 +57,11 @@ impl Parts {
             "volume-opt" => drop(insert(&mut self.volume.options, &given()?)?),
             "volume-label" => drop(insert(&mut self.volume.labels, &given()?)?),
             key if key.starts_with("bind-") || key.starts_with("volume-") || key == "consistency" => {
-                return Err(format!("`{key}` of a mount is not supported yet"));
+                return Err(format!("the mount option `{key}` is not supported yet"));
             }
             other => {
-                let keys = "type, source, target, readonly, volume-nocopy, volume-opt, volume-label, tmpfs-size and tmpfs-mode";
-                return Err(format!("`{other}` is no key of a mount: use {keys}"));
+                let keys = "type, source, target, readonly, volume-nocopy, volume-opt, volume-label, tmpfs-size or tmpfs-mode";
+                return Err(format!("unknown mount option `{other}`: use {keys}"));
             }
         }
         Ok(())
@@ -69,26 +71,27 @@ impl Parts {
         let tmpfs_only = self.size.is_some() || self.mode.is_some();
         let volume_only = self.volume != VolumeMount::default();
         match self.kind.as_deref() {
-            Some("bind" | "tmpfs") if volume_only => Err("volume-nocopy, volume-opt and volume-label are for type=volume".to_owned()),
+            Some("bind" | "tmpfs") if volume_only => Err("volume-nocopy, volume-opt and volume-label require type=volume".to_owned()),
             // Docker's default type is volume.
-            Some("volume") | None if tmpfs_only => Err("tmpfs-size and tmpfs-mode are for type=tmpfs".to_owned()),
+            Some("volume") | None if tmpfs_only => Err("tmpfs-size and tmpfs-mode require type=tmpfs".to_owned()),
             Some("volume") | None => Ok(MountKind::Volume(VolumeMount { name: self.source.unwrap_or_default(), ..self.volume })),
-            Some("bind") if tmpfs_only => Err("tmpfs-size and tmpfs-mode are for type=tmpfs".to_owned()),
+            Some("bind") if tmpfs_only => Err("tmpfs-size and tmpfs-mode require type=tmpfs".to_owned()),
             Some("bind") => self.source.map(|source| MountKind::Bind { source }).ok_or_else(|| format!("`{text}` has no source")),
-            Some("tmpfs") if self.source.is_some() => Err("a tmpfs mount has no source".to_owned()),
+            Some("tmpfs") if self.source.is_some() => Err("a tmpfs mount cannot have a source".to_owned()),
             Some("tmpfs") => Ok(MountKind::Tmpfs { size: self.size, mode: self.mode }),
             Some(other) => Err(format!("mounts of type {other} are not supported yet: use type=volume, type=bind or type=tmpfs")),
         }
     }
 }
 
-/// `KEY=VALUE` of a key that may be given again and again. A value may have commas when the whole part is quoted.
+/// Inserts the `KEY=VALUE` of a repeatable option. The value may contain commas if the whole field
+/// is quoted.
 fn insert(pairs: &mut BTreeMap<String, String>, text: &str) -> Result<Option<String>, String> {
     let (key, value) = value::pair(text)?;
     Ok(pairs.insert(key, value))
 }
 
-/// The drivers of volumes.
+/// Parses a volume driver. Only `local` is supported.
 pub(crate) fn driver(text: &str) -> Result<String, String> {
     if text == "local" { Ok(text.to_owned()) } else { Err(format!("the volume driver `{text}` is not supported: use local")) }
 }

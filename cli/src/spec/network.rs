@@ -1,5 +1,6 @@
-//! `--network`: which networks a service takes part in, or that its containers have the host's namespace, another service's or none. Names become ids here; what
-//! a name means is the server's to say (`commands/service/networks.rs` asks).
+//! Handles `--network`: the networks that a service is attached to, or the modes `host`, `none` and
+//! `service:NAME`. Names are replaced with IDs, which `commands/service/networks.rs` looks up on
+//! the server.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -9,27 +10,27 @@ use cluster_types::{DEFAULT_NETWORK, NetworkAttachment, NetworkId, NetworkMode, 
 
 use super::gone::nothing;
 
-/// The ids of the networks that flags name, by what they are called there.
+/// The IDs of the networks named in flags, keyed by the name as given.
 pub(crate) type NetworkIds = BTreeMap<String, NetworkId>;
 
-/// One `--network`.
+/// One `--network` value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum NetworkFlag {
-    /// `host`, `none` or `service:NAME`: no network of its own.
+    /// `host`, `none` or `service:NAME`: the container is not attached to a cluster network itself.
     Mode(NetworkMode),
-    /// A network of the cluster.
+    /// A cluster network.
     Named {
-        /// Its name or id.
+        /// The network's name or ID.
         name: String,
-        /// Further names of the service there.
+        /// Additional DNS names for the service on this network.
         aliases: Vec<String>,
-        /// The address that it is to have there.
+        /// A static address on this network.
         address: Option<Ipv4Addr>,
     },
 }
 
 impl NetworkFlag {
-    /// What the server is to be asked for.
+    /// Returns the network name to look up on the server, if any.
     pub(crate) fn reference(&self) -> Option<&str> {
         match self {
             Self::Mode(_) => None,
@@ -38,7 +39,7 @@ impl NetworkFlag {
     }
 }
 
-/// `back`, `host`, `none`, `service:vpn`, or `name=back,alias=db,ip=10.20.0.5`.
+/// Parses `back`, `host`, `none`, `service:vpn`, or `name=back,alias=db,ip=10.20.0.5`.
 pub(crate) fn network(text: &str) -> Result<NetworkFlag, String> {
     if text.contains('=') { long(text) } else { short(text) }
 }
@@ -47,8 +48,8 @@ fn short(text: &str) -> Result<NetworkFlag, String> {
     if let Some((kind, name)) = text.split_once(':') {
         return match kind {
             "service" if !name.is_empty() => Ok(NetworkFlag::Mode(NetworkMode::Service(name.to_owned()))),
-            "container" => Err(format!("containers come and go: name the service of which `{name}` is one, as service:NAME")),
-            _ => Err(format!("`{text}` is no network: write its name, host, none, or service:NAME")),
+            "container" => Err(format!("container:{name} is not supported because containers get replaced: name its service instead, as service:NAME")),
+            _ => Err(format!("invalid network `{text}`: use a network name, host, none, or service:NAME")),
         };
     }
     match text {
@@ -66,22 +67,22 @@ fn long(text: &str) -> Result<NetworkFlag, String> {
             part.split_once('=').filter(|(_, value)| !value.is_empty()).ok_or_else(|| format!("`{part}` is not KEY=VALUE"))?;
         match key.trim().to_ascii_lowercase().as_str() {
             "name" if name.is_none() => name = Some(short(value)?),
-            "name" => return Err(format!("`{text}` names two networks: give --network once for each")),
+            "name" => return Err(format!("`{text}` names two networks: use a separate --network for each")),
             "alias" => aliases.push(value.to_owned()),
-            "ip" => address = Some(value.parse().map_err(|_| format!("`{value}` is no IPv4 address"))?),
-            "driver-opt" => return Err("options of network drivers are not supported yet".to_owned()),
-            other => return Err(format!("`{other}` is no key of a network: use name, alias and ip")),
+            "ip" => address = Some(value.parse().map_err(|_| format!("`{value}` is not an IPv4 address"))?),
+            "driver-opt" => return Err("network driver options are not supported yet".to_owned()),
+            other => return Err(format!("unknown network option `{other}`: use name, alias or ip")),
         }
     }
     match name {
-        None => Err(format!("`{text}` has no name of a network: write name=NETWORK")),
+        None => Err(format!("`{text}` has no network name: add name=NETWORK")),
         Some(NetworkFlag::Named { name, .. }) => Ok(NetworkFlag::Named { name, aliases, address }),
         Some(mode) if aliases.is_empty() && address.is_none() => Ok(mode),
-        Some(_) => Err(format!("`{text}`: there are no names and addresses without a network of the cluster")),
+        Some(_) => Err(format!("`{text}`: alias and ip require a cluster network")),
     }
 }
 
-/// Gives a new task template its networks.
+/// Sets the networks of a new task template.
 pub(super) fn attach(task: &mut TaskSpec, flags: &[NetworkFlag], ids: &NetworkIds) -> Result<(), Failure> {
     for flag in flags {
         match flag {
@@ -89,7 +90,7 @@ pub(super) fn attach(task: &mut TaskSpec, flags: &[NetworkFlag], ids: &NetworkId
             NetworkFlag::Named { name, aliases, address } => {
                 let network = id(ids, name)?;
                 if task.networks.iter().any(|other| other.network == network) {
-                    return Err(Failure::usage(format!("the network {name} is named twice")));
+                    return Err(Failure::usage(format!("the network {name} is given twice")));
                 }
                 task.networks.push(NetworkAttachment { network, aliases: aliases.clone(), address: *address });
             }
@@ -97,19 +98,21 @@ pub(super) fn attach(task: &mut TaskSpec, flags: &[NetworkFlag], ids: &NetworkId
     }
     let alone = flags.iter().any(|flag| matches!(flag, NetworkFlag::Mode(_)));
     if alone && flags.len() > 1 {
-        Err(Failure::usage("--network host, none and service:NAME stand alone: leave the other networks out"))
+        Err(Failure::usage("--network host, none and service:NAME cannot be combined with other networks"))
     } else {
         Ok(())
     }
 }
 
-/// Changes the networks of a task template: what goes, then what comes. A network that is there already gets the new aliases.
+/// Applies network removals, then additions, to a task template. Adding a network that is already
+/// attached replaces its aliases and address.
 pub(super) fn edit(task: &mut TaskSpec, remove: &[NetworkFlag], add: &[NetworkFlag], ids: &NetworkIds) -> Result<(), Failure> {
     if remove.is_empty() && add.is_empty() {
         return Ok(());
     }
     if task.network == NetworkMode::Default && task.networks.is_empty() {
-        // The default network is there without a word; once others are named it needs one to stay.
+        // The default network is implicit. It must be listed explicitly to stay attached once
+        // others are added.
         task.networks.push(only_default());
     }
     for flag in remove {
@@ -120,7 +123,7 @@ pub(super) fn edit(task: &mut TaskSpec, remove: &[NetworkFlag], add: &[NetworkFl
     }
     let removed_default = remove.iter().filter_map(NetworkFlag::reference).any(|name| ids.get(name) == Some(&DEFAULT_NETWORK));
     if task.network == NetworkMode::Default && task.networks.is_empty() && removed_default {
-        return Err(Failure::usage("a service without another network is in the default one").fix("give it another: --network-add NETWORK"));
+        return Err(Failure::usage("cannot remove the default network from a service that has no other network").fix("add another network: --network-add NETWORK"));
     }
     if task.networks.as_slice() == [only_default()] {
         task.networks.clear();
@@ -151,12 +154,12 @@ fn give(task: &mut TaskSpec, flag: &NetworkFlag, ids: &NetworkIds) -> Result<(),
             task.network = mode.clone();
         }
         NetworkFlag::Mode(_) => {
-            return Err(Failure::usage("--network-add host, none and service:NAME are for a service in no other network: remove those"));
+            return Err(Failure::usage("--network-add host, none and service:NAME cannot be combined with other networks: remove them with --network-rm"));
         }
         NetworkFlag::Named { name, .. } if task.network != NetworkMode::Default => {
             let word = word(&task.network);
-            return Err(Failure::usage(format!("the service has --network {word}, which stands alone: {name} cannot be added"))
-                .fix(format!("remove it too: --network-rm {word}")));
+            return Err(Failure::usage(format!("the service uses --network {word}, so the network {name} cannot be added"))
+                .fix(format!("remove it in the same command: --network-rm {word}")));
         }
         NetworkFlag::Named { name, aliases, address } => {
             let attachment = NetworkAttachment { network: id(ids, name)?, aliases: aliases.clone(), address: *address };
@@ -169,7 +172,7 @@ fn give(task: &mut TaskSpec, flag: &NetworkFlag, ids: &NetworkIds) -> Result<(),
     Ok(())
 }
 
-/// What a service's networks are called; an id where the name is not known.
+/// Returns the names of a service's networks, or their IDs if the names are unknown.
 fn names<'a>(task: &'a TaskSpec, ids: &'a NetworkIds) -> impl Iterator<Item = String> + use<'a> {
     let name = move |wanted: NetworkId| ids.iter().find(|(_, id)| **id == wanted).map_or_else(|| wanted.short(), |(name, _)| name.clone());
     let mode = (task.network != NetworkMode::Default).then(|| word(&task.network));
@@ -185,17 +188,17 @@ fn word(mode: &NetworkMode) -> String {
     }
 }
 
-/// How the default network is named, where that must be said.
+/// Returns an explicit attachment to the default network.
 fn only_default() -> NetworkAttachment {
     NetworkAttachment { network: DEFAULT_NETWORK, aliases: Vec::new(), address: None }
 }
 
-/// Whether no network but the default one would be left behind.
+/// Returns whether the task has no network other than the default one.
 fn has_only_default(task: &TaskSpec) -> bool {
     task.networks.iter().all(|attachment| attachment.network == DEFAULT_NETWORK)
 }
 
 fn id(ids: &NetworkIds, name: &str) -> Result<NetworkId, Failure> {
-    // The commands ask for all names that flags have.
+    // The commands look up every name that appears in a flag, so this error indicates a bug.
     ids.get(name).copied().ok_or_else(|| Failure::new("E0901", format!("the network {name} was not looked up")))
 }

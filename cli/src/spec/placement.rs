@@ -1,4 +1,4 @@
-//! Flags of where tasks run: constraints, preferences, affinities, platforms, generic resources.
+//! Flags for task placement: constraints, preferences, affinities, platforms and generic resources.
 
 use clap::Args;
 use cluster_client::Failure;
@@ -8,84 +8,88 @@ use cluster_types::{Affinity, Constraint, GenericNeeds, NodeLoss, Placement, Pla
 use super::bounds::set;
 use super::gone::{take, take_keys};
 
-/// Where tasks run: what has one value. The same for `create` and `update`.
+/// The single-valued placement flags, shared by `create` and `update`.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Placement")]
 pub(crate) struct Placing {
-    /// Most tasks of the service on one node (0: no limit)
+    /// Maximum number of tasks per node (0: unlimited)
     #[arg(long, value_name = "N")]
     replicas_max_per_node: Option<u64>,
-    /// How nodes that are otherwise equal are ranked: spread (the emptier first) or binpack (the fuller first)
+    /// How to rank otherwise equal nodes: spread (least loaded first) or binpack (most loaded
+    /// first)
     #[arg(long, value_name = "RANKING", value_parser = ranking)]
     placement_ranking: Option<Ranking>,
-    /// Move running tasks to nodes that join or return, until they are spread evenly
+    /// Move running tasks to nodes that join or come back, until the tasks are evenly spread
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     auto_rebalance: Option<bool>,
-    /// What happens to tasks whose node is lost: keep (wait for it), replace (but for those with a volume there), fresh (also those, with an
-    /// empty one); with a time after a while, such as replace=5m
+    /// Action when a node is lost: keep (wait for the node), replace (move tasks that have no
+    /// volume on it) or fresh (move all tasks, with EMPTY volumes). Add a delay to wait first, such
+    /// as replace=5m
     #[arg(long, value_name = "RULE", value_parser = value::node_loss)]
     on_node_lost: Option<NodeLoss>,
 }
 
-/// Where the tasks of a new service run.
+/// The placement flags of `service create`.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Placement")]
 pub(crate) struct Places {
-    /// Only nodes where this holds, such as node.labels.zone==a
+    /// Run only on nodes that match a constraint, such as node.labels.zone==a
     #[arg(long, value_name = "EXPRESSION", value_parser = value::constraint)]
     constraint: Vec<Constraint>,
-    /// Spread the tasks over the values of a label, such as spread=node.labels.zone; the most important first
+    /// Spread tasks evenly over the values of a label, such as spread=node.labels.zone; if
+    /// repeated, the first has priority
     #[arg(long, value_name = "PREFERENCE", value_parser = preference)]
     placement_pref: Vec<String>,
-    /// Rather beside a service (service==db), away from it (service!=db) or where a constraint holds; with :WEIGHT from 1 to 100
-    #[arg(long, value_name = "WISH", value_parser = affinity)]
+    /// Prefer nodes that run a service (service==db), do not run it (service!=db), or match a
+    /// constraint; append :WEIGHT (1 to 100) to set the strength
+    #[arg(long, value_name = "AFFINITY", value_parser = affinity)]
     affinity: Vec<Affinity>,
-    /// Only nodes of this platform, such as linux/amd64
+    /// Run only on nodes of this platform, such as linux/amd64
     #[arg(long, value_name = "OS/ARCH", value_parser = platform)]
     platform: Vec<Platform>,
-    /// Generic resource that each task is given, such as gpu=2
+    /// Reserve a generic resource for each task, such as gpu=2
     #[arg(long, value_name = "KIND=N", value_parser = generic)]
     generic_resource: Vec<(String, u64)>,
 }
 
-/// Changes of where tasks run. What is added takes the place of what is of the same kind.
+/// The placement flags of `service update`. An added entry replaces a matching existing one.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Placement")]
 pub(crate) struct Replaces {
     /// Add a placement constraint
     #[arg(long, value_name = "EXPRESSION", value_parser = value::constraint)]
     constraint_add: Vec<Constraint>,
-    /// Take a placement constraint away
+    /// Remove a placement constraint
     #[arg(long, value_name = "EXPRESSION", value_parser = value::constraint)]
     constraint_rm: Vec<Constraint>,
-    /// Spread the tasks over the values of another label, such as spread=node.labels.zone
+    /// Add a placement preference, such as spread=node.labels.zone
     #[arg(long, value_name = "PREFERENCE", value_parser = preference)]
     placement_pref_add: Vec<String>,
-    /// Do not spread over this label
+    /// Remove a placement preference
     #[arg(long, value_name = "PREFERENCE", value_parser = preference)]
     placement_pref_rm: Vec<String>,
-    /// Add a wish, such as service==db:50
-    #[arg(long, value_name = "WISH", value_parser = affinity)]
+    /// Add an affinity, such as service==db:50
+    #[arg(long, value_name = "AFFINITY", value_parser = affinity)]
     affinity_add: Vec<Affinity>,
-    /// Take a wish away, whatever its weight
-    #[arg(long, value_name = "WISH", value_parser = affinity)]
+    /// Remove an affinity, regardless of its weight
+    #[arg(long, value_name = "AFFINITY", value_parser = affinity)]
     affinity_rm: Vec<Affinity>,
-    /// Allow nodes of another platform
+    /// Add an allowed platform
     #[arg(long, value_name = "OS/ARCH", value_parser = platform)]
     platform_add: Vec<Platform>,
-    /// Do not name this platform any more
+    /// Remove an allowed platform
     #[arg(long, value_name = "OS/ARCH", value_parser = platform)]
     platform_rm: Vec<Platform>,
-    /// Set how much of a generic resource each task is given
+    /// Add or update a generic resource reservation, such as gpu=2
     #[arg(long, value_name = "KIND=N", value_parser = generic)]
     generic_resource_add: Vec<(String, u64)>,
-    /// Give the tasks none of this generic resource
+    /// Remove a generic resource reservation
     #[arg(long, value_name = "KIND")]
     generic_resource_rm: Vec<String>,
 }
 
 impl Placing {
-    /// Sets what was given.
+    /// Applies the flags that were given.
     pub(crate) fn apply(&self, task: &mut TaskSpec) {
         set(&mut task.placement.max_per_node, self.replicas_max_per_node);
         set(&mut task.placement.ranking, self.placement_ranking);
@@ -95,7 +99,7 @@ impl Placing {
 }
 
 impl Places {
-    /// Where they run, and what they are given there.
+    /// Returns the placement rules and the requested generic resources.
     pub(crate) fn into_parts(self) -> (Placement, GenericNeeds) {
         let placement = Placement {
             constraints: self.constraint,
@@ -109,7 +113,7 @@ impl Places {
 }
 
 impl Replaces {
-    /// Takes away, then adds.
+    /// Applies the removals, then the additions.
     pub(crate) fn apply(&self, task: &mut TaskSpec) -> Result<(), Failure> {
         let placement = &mut task.placement;
         take(&mut placement.constraints, "constraint-rm", &self.constraint_rm, |gone, old| gone == old, ToString::to_string)?;
@@ -131,7 +135,7 @@ fn platform_word(platform: &Platform) -> String {
     format!("{}/{}", platform.os, platform.arch)
 }
 
-/// Puts `new` in: in the place of the same one, else at the end.
+/// Adds each item of `new`, replacing a matching item or else appending it.
 fn add<T: Clone>(list: &mut Vec<T>, new: &[T], same: impl Fn(&T, &T) -> bool) {
     for item in new {
         match list.iter_mut().find(|old| same(old, item)) {
@@ -141,35 +145,35 @@ fn add<T: Clone>(list: &mut Vec<T>, new: &[T], same: impl Fn(&T, &T) -> bool) {
     }
 }
 
-/// The label of `spread=LABEL`: docker's only strategy.
+/// Parses `spread=LABEL`, Docker's only strategy, and returns the label.
 fn preference(text: &str) -> Result<String, String> {
     match text.split_once('=').map(|(strategy, label)| (strategy.trim(), label.trim())) {
         Some(("spread", label)) if !label.is_empty() => Ok(label.to_owned()),
-        _ => Err(format!("`{text}` is not a placement preference: write it like spread=node.labels.zone")),
+        _ => Err(format!("invalid placement preference `{text}`: use a value such as spread=node.labels.zone")),
     }
 }
 
 fn affinity(text: &str) -> Result<Affinity, String> {
-    text.parse().map_err(|error| format!("{error}: write it like service==db, service!=web:80 or node.labels.disk==ssd:20"))
+    text.parse().map_err(|error| format!("{error}: use a value such as service==db, service!=web:80 or node.labels.disk==ssd:20"))
 }
 
 fn ranking(text: &str) -> Result<Ranking, String> {
     match text {
         "spread" => Ok(Ranking::Spread),
         "binpack" => Ok(Ranking::Binpack),
-        other => Err(format!("`{other}` is no ranking: use spread or binpack")),
+        other => Err(format!("invalid ranking `{other}`: use spread or binpack")),
     }
 }
 
 fn platform(text: &str) -> Result<Platform, String> {
     match text.split_once('/') {
         Some((os, arch)) if !os.is_empty() && !arch.is_empty() => Ok(Platform { os: os.to_owned(), arch: arch.to_owned() }),
-        _ => Err(format!("`{text}` is not a platform: write it like linux/amd64")),
+        _ => Err(format!("invalid platform `{text}`: use a value such as linux/amd64")),
     }
 }
 
 fn generic(text: &str) -> Result<(String, u64), String> {
-    let wrong = || format!("`{text}` is not a generic resource: write it like gpu=2");
+    let wrong = || format!("invalid generic resource `{text}`: use a value such as gpu=2");
     let (kind, count) = text.split_once('=').filter(|(kind, _)| !kind.trim().is_empty()).ok_or_else(wrong)?;
     let count = count.trim().parse().ok().filter(|count| *count > 0).ok_or_else(wrong)?;
     Ok((kind.trim().to_owned(), count))

@@ -1,5 +1,5 @@
-//! The flags of docker's commands that `cluster` knows and does not honour yet: given, they are an error that says so, never dropped in
-//! silence. They are hidden from help.
+//! Docker flags that are recognized but not supported yet. They are hidden from the help, and using
+//! one is an error rather than being silently ignored.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -8,20 +8,20 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use cluster_client::Failure;
 
-/// Name, whether it takes a value, and what is not there.
+/// A flag's name, whether it takes a value, and the start of a sentence that ends in "not supported
+/// yet".
 type Flag = (&'static str, bool, &'static str);
 
-/// The flags of some command.
+/// The unsupported flags of a command.
 pub(crate) trait OfCommand: Clone + fmt::Debug + Default + Send + Sync + 'static {
-    /// They.
     const FLAGS: &'static [Flag];
 }
 
-/// Those of `service create` and `service update`.
+/// The unsupported flags of `service create` and `service update`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct OfServices;
 
-/// Those of `network create`.
+/// The unsupported flags of `network create`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct OfNetworks;
 
@@ -33,43 +33,44 @@ impl OfCommand for OfNetworks {
     const FLAGS: &'static [Flag] = NETWORK_FLAGS;
 }
 
-/// What docker has for networks. Its overlay driver has no options here: packets are routed, and the sizes are the cluster's.
+/// Docker's network flags. The overlay driver has no options here, because packets are routed and
+/// subnet sizes are set for the whole cluster.
 const NETWORK_FLAGS: &[Flag] = &[
-    ("aux-address", true, "addresses that are kept for other machines are"),
-    ("config-from", true, "networks that only hold a configuration are"),
-    ("config-only", false, "networks that only hold a configuration are"),
-    ("gateway", true, "a gateway of one's own choice is"),
-    ("ingress", false, "a network of its own for published ports is"),
-    ("ip-range", true, "a range of addresses within the subnet is"),
-    ("ipam-driver", true, "another manager of addresses is"),
-    ("ipam-opt", true, "options of the manager of addresses are"),
+    ("aux-address", true, "auxiliary addresses are"),
+    ("config-from", true, "configuration-only networks are"),
+    ("config-only", false, "configuration-only networks are"),
+    ("gateway", true, "custom gateways are"),
+    ("ingress", false, "custom ingress networks are"),
+    ("ip-range", true, "allocating from a sub-range of the subnet is"),
+    ("ipam-driver", true, "custom IPAM drivers are"),
+    ("ipam-opt", true, "IPAM driver options are"),
     ("ipv4", false, "choosing between IPv4 and IPv6 is"),
-    ("ipv6", false, "IPv6 in networks is"),
-    ("opt", true, "options of networks, such as encrypted, are"),
-    ("scope", true, "another scope than the whole cluster is"),
+    ("ipv6", false, "IPv6 networks are"),
+    ("opt", true, "network driver options, such as encrypted, are"),
+    ("scope", true, "choosing a network scope is"),
 ];
 
 const SERVICE_FLAGS: &[Flag] = &[
     ("credential-spec", true, "credential specs are"),
     ("gpus", true, "GPUs are"),
     ("isolation", true, "Windows isolation is"),
-    ("memory-swap", true, "limits of swap are"),
-    ("memory-swappiness", true, "limits of swap are"),
-    ("oom-score-adj", true, "an OOM score is"),
+    ("memory-swap", true, "swap limits are"),
+    ("memory-swappiness", true, "swap limits are"),
+    ("oom-score-adj", true, "adjusting the OOM score is"),
     ("with-registry-auth", false, "sending registry credentials to the nodes is"),
 ];
 
-/// The first of them that was given.
+/// The first unsupported flag that was given, if any.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Refused<C>(Option<(&'static str, &'static str)>, PhantomData<C>);
 
 impl<C> Refused<C> {
-    /// Fails when one was given.
+    /// Fails if an unsupported flag was given.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         match self.0 {
             None => Ok(()),
             Some((name, what)) => Err(Failure::usage(format!("--{name}: {what} not supported yet"))
-                .fix("leave the flag out to go on without it")
+                .fix("remove the flag and run the command again")
                 .note("Nothing was changed.")),
         }
     }

@@ -1,4 +1,4 @@
-//! Flags of how a change is rolled out, and how it is taken back. The same for `create` and `update`.
+//! Flags for rolling updates and rollbacks, shared by `create` and `update`.
 
 use std::time::Duration;
 
@@ -8,35 +8,37 @@ use cluster_types::{FailureAction, Ratio, ServiceSpec, UpdateConfig, UpdateOrder
 
 use super::bounds::set;
 
-/// How changes are rolled out.
+/// Rolling update settings.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Updates")]
 pub(crate) struct Rollout {
-    /// Tasks replaced at the same time (0: all)
+    /// Maximum number of tasks updated at the same time (0: all)
     #[arg(long, value_name = "N")]
     update_parallelism: Option<u64>,
-    /// Pause between two batches
+    /// Delay between update batches
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     update_delay: Option<Duration>,
-    /// Order within a slot: stop-first or start-first
+    /// Update order: stop-first or start-first
     #[arg(long, value_name = "ORDER", value_parser = value::update_order)]
     update_order: Option<UpdateOrder>,
-    /// A new task that ends within this time after it ran has failed
+    /// Time to monitor each new task after it starts; exiting within it counts as a failure
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     update_monitor: Option<Duration>,
-    /// What happens when too many new tasks fail: pause, continue or rollback
+    /// Action when too many new tasks fail: pause, continue or rollback
     #[arg(long, value_name = "ACTION", value_parser = failure_action)]
     update_failure_action: Option<FailureAction>,
-    /// Share of the tasks that may fail, from 0 to 1
+    /// Fraction of tasks that may fail during an update, from 0 to 1
     #[arg(long, value_name = "RATIO", value_parser = ratio)]
     update_max_failure_ratio: Option<Ratio>,
-    /// An update that makes no progress for this long has failed
+    /// Fail the update if it makes no progress for this long
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     update_progress_deadline: Option<Duration>,
-    /// Update the first N tasks only, or a share such as 10%, then wait for rollout promote; of this update alone
+    /// Update only N tasks (or a percentage, such as 10%), then wait for `cluster rollout promote`;
+    /// applies to this update only
     #[arg(long, value_name = "N|N%", value_parser = canaries)]
     canary: Option<Canaries>,
-    /// Compare the canaries' errors and times on routes with the others' for so long (2m), then promote them or go back
+    /// Compare the canaries' HTTP error rate and response time with the other replicas for this
+    /// long (default 2m), then promote or roll back automatically
     #[arg(long, value_name = "DURATION", value_parser = value::duration, requires = "canary")]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "2m")]
     judge: Option<Duration>,
@@ -44,26 +46,26 @@ pub(crate) struct Rollout {
     rollback: Rollback,
 }
 
-/// How changes are taken back.
+/// Rollback settings.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Rollbacks")]
 struct Rollback {
-    /// Tasks taken back at the same time (0: all)
+    /// Maximum number of tasks rolled back at the same time (0: all)
     #[arg(long, value_name = "N")]
     rollback_parallelism: Option<u64>,
-    /// Pause between two batches
+    /// Delay between rollback batches
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     rollback_delay: Option<Duration>,
-    /// Order within a slot: stop-first or start-first
+    /// Rollback order: stop-first or start-first
     #[arg(long, value_name = "ORDER", value_parser = value::update_order)]
     rollback_order: Option<UpdateOrder>,
-    /// A task that ends within this time after it ran has failed
+    /// Time to monitor each rolled-back task after it starts; exiting within it counts as a failure
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     rollback_monitor: Option<Duration>,
-    /// What happens when too many tasks fail: pause or continue
+    /// Action when too many tasks fail during a rollback: pause or continue
     #[arg(long, value_name = "ACTION", value_parser = rollback_failure_action)]
     rollback_failure_action: Option<FailureAction>,
-    /// Share of the tasks that may fail, from 0 to 1
+    /// Fraction of tasks that may fail during a rollback, from 0 to 1
     #[arg(long, value_name = "RATIO", value_parser = ratio)]
     rollback_max_failure_ratio: Option<Ratio>,
 }
@@ -73,7 +75,8 @@ impl Rollout {
         self.canary.is_some()
     }
 
-    /// Sets what was given. Canaries are of one update: the next one has none unless it asks again.
+    /// Applies the flags that were given. Canary settings apply to one update only, so they are
+    /// reset if absent.
     pub(crate) fn apply(&self, ServiceSpec { update, rollback, mode, routes, .. }: &mut ServiceSpec) -> Result<(), String> {
         set(&mut update.parallelism, self.update_parallelism);
         set(&mut update.delay, self.update_delay);
@@ -85,7 +88,7 @@ impl Rollout {
         (update.canary, update.canary_share) = match self.canary.unwrap_or(Canaries::Tasks(0)) {
             Canaries::Tasks(tasks) => (tasks, None),
             Canaries::Share(share) => {
-                // One stays as it is, for all other clients.
+                // At least one task keeps the old version, to serve all other clients.
                 let tasks = mode.tasks().unwrap_or_default();
                 (
                     tasks.saturating_mul(share.0.into()).div_ceil(1_000).min(tasks.saturating_sub(1)).max(1),
@@ -96,7 +99,7 @@ impl Rollout {
         update.judge = self.judge;
         self.rollback.apply(rollback);
         if self.judge.is_some() && mode.tasks().is_some_and(|tasks| tasks <= update.canary) {
-            return Err("--judge compares canaries with the other replicas, and there would be none: scale the service up first".to_owned());
+            return Err("--judge compares the canaries with the other replicas, but all replicas would be canaries: scale the service up first".to_owned());
         }
         Ok(())
     }
@@ -113,42 +116,42 @@ impl Rollback {
     }
 }
 
-/// How much an update takes on first.
+/// The size of an update's canary phase.
 #[derive(Debug, Clone, Copy)]
 enum Canaries {
     Tasks(u64),
-    /// Of the tasks, and of the clients of routes.
+    /// A fraction of the tasks, and of the clients of the service's routes.
     Share(Ratio),
 }
 
 fn canaries(text: &str) -> Result<Canaries, String> {
     let share = text.strip_suffix('%').and_then(|percent| percent.parse::<u32>().ok()).filter(|percent| (1..100).contains(percent));
     let read = share.map(|percent| Canaries::Share(Ratio(10 * percent))).or_else(|| text.parse().map(Canaries::Tasks).ok());
-    read.ok_or_else(|| format!("`{text}` is neither a number of tasks nor a share from 1% to 99%"))
+    read.ok_or_else(|| format!("invalid canary size `{text}`: use a number of tasks or a percentage from 1% to 99%"))
 }
 
-/// `--update-failure-action`.
+/// Parses `--update-failure-action`.
 fn failure_action(text: &str) -> Result<FailureAction, String> {
     match text {
         "pause" => Ok(FailureAction::Pause),
         "continue" => Ok(FailureAction::Continue),
         "rollback" => Ok(FailureAction::Rollback),
-        other => Err(format!("`{other}` is no failure action: use pause, continue or rollback")),
+        other => Err(format!("invalid failure action `{other}`: use pause, continue or rollback")),
     }
 }
 
-/// `--rollback-failure-action`: a rollback is never rolled back.
+/// Parses `--rollback-failure-action`. A rollback cannot itself be rolled back.
 fn rollback_failure_action(text: &str) -> Result<FailureAction, String> {
     match text {
         "pause" => Ok(FailureAction::Pause),
         "continue" => Ok(FailureAction::Continue),
-        other => Err(format!("`{other}` is no failure action of a rollback: use pause or continue")),
+        other => Err(format!("invalid rollback failure action `{other}`: use pause or continue")),
     }
 }
 
-/// Thousandths from `0.25`.
+/// Parses a fraction such as `0.25` into thousandths.
 fn ratio(text: &str) -> Result<Ratio, String> {
-    let wrong = || format!("`{text}` is not a share: write it like 0, 0.25 or 1");
+    let wrong = || format!("invalid ratio `{text}`: use a number from 0 to 1, such as 0.25");
     let value: f64 = text.parse().map_err(|_| wrong())?;
     if !(0.0..=1.0).contains(&value) {
         return Err(wrong());

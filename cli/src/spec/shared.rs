@@ -1,4 +1,4 @@
-//! The flags that `create` and `update` share: those with one value.
+//! The single-valued flags that `service create` and `service update` share.
 
 use clap::Args;
 use cluster_api::pb::Resolve;
@@ -16,7 +16,7 @@ use super::placement::Placing;
 use super::refused::{OfServices, Refused};
 use super::rollout::Rollout;
 
-/// Flags with one value.
+/// The flags shared by `create` and `update`.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct Shared {
     #[command(flatten)]
@@ -37,7 +37,7 @@ pub(crate) struct Shared {
     job: Job,
     #[command(flatten)]
     pub(super) rollout: Rollout,
-    /// Leave the image's tag to each host, instead of pinning it
+    /// Do not pin the image tag to a digest; each host resolves the tag itself
     #[arg(long, help_heading = "Container")]
     no_resolve_image: bool,
     #[command(flatten)]
@@ -45,12 +45,13 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Fails when a flag was given that is not honoured yet.
+    /// Fails if an unsupported flag was given.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         self.refused.check()
     }
 
-    /// Whether the image's tag is looked up: always when the user names it.
+    /// Returns when to resolve the image tag. It is always resolved if the user named an image,
+    /// unless that is disabled.
     pub(super) fn resolve(&self, named: bool) -> Resolve {
         match (self.no_resolve_image, named) {
             (true, _) => Resolve::Never,
@@ -59,7 +60,7 @@ impl Shared {
         }
     }
 
-    /// Sets what was given.
+    /// Applies the flags that were given.
     pub(crate) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), String> {
         let Self { reach, process, opening, logs, bounds, health, placing, job, rollout, no_resolve_image: _, refused: _ } = self;
         placing.apply(&mut spec.task);

@@ -1,4 +1,5 @@
-//! The flags of docker become specs; what cannot be read, or is not there yet, is refused with its reason.
+//! Tests that Docker's flags produce the right spec, and that invalid or unsupported flags are
+//! rejected with a reason.
 
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ struct UpdateLine {
     flags: UpdateFlags,
 }
 
-/// What the server says that networks are called.
+/// Returns the network IDs that the server would resolve.
 fn networks() -> NetworkIds {
     [("default", DEFAULT_NETWORK), ("back", BACK), ("front", FRONT)].map(|(name, id)| (name.to_owned(), id)).into()
 }
@@ -49,7 +50,7 @@ fn port(published: u16, target: u16, protocol: Protocol, mode: PublishMode) -> P
     PublishedPort { target, published, protocol, mode, address: None }
 }
 
-/// Each flag once; `|` stands between the words.
+/// Uses each flag once. Arguments are separated by `|`.
 const EVERY_FLAG: &str = "--name=web|--replicas=3|--replicas-max-per-node=2|-p|mode=host,target=80,published=8080|\
     --constraint|node.role==worker|-e|A=1|--mount|type=bind,src=/a,dst=/b,ro|--network|host|-l|team=shop|--container-label|c=d|\
     --host|db:10.0.0.9|--dns|10.0.0.2|--group|adm|--cap-add|net_admin|--cap-drop=CAP_CHOWN|--sysctl|net.core.somaxconn=9|\
@@ -82,7 +83,7 @@ fn defaults_are_dockers() {
     assert_eq!(create(&["--mode", "global", "a"]).unwrap().mode, ServiceMode::Global);
     assert_eq!(
         create(&["--mode", "global", "--replicas", "2", "a"]).unwrap_err(),
-        "--replicas is for --mode replicated and replicated-job"
+        "--replicas requires --mode replicated or replicated-job"
     );
     assert!(create(&["--name", "web"]).unwrap_err().contains("IMAGE"));
 }
@@ -124,7 +125,7 @@ fn the_number_of_a_job_is_how_many_complete_and_unless_said_how_many_run_at_once
     assert_eq!(mode(&["--mode=replicated-job", "--replicas=10", "a"]), job(10, 10));
     assert_eq!(mode(&["--mode=replicated-job", "--replicas=10", "--max-concurrent=3", "a"]), job(3, 10));
     assert_eq!(mode(&["--mode=global-job", "a"]), Ok(ServiceMode::GlobalJob));
-    assert!(mode(&["--max-concurrent=3", "a"]).unwrap_err().contains("is for --mode replicated-job"));
+    assert!(mode(&["--max-concurrent=3", "a"]).unwrap_err().contains("requires --mode replicated-job"));
     let made = create(&["--name=j", "--mode=replicated-job", "--replicas=4", "a"]).unwrap();
     assert_eq!(update(&made, &["--replicas=6"]).unwrap().mode, ServiceMode::ReplicatedJob { max_concurrent: 4, total: 6 });
 }
@@ -137,7 +138,7 @@ fn a_schedule_has_a_time_zone_and_is_for_jobs() {
     let moved = update(&made, &["--time-zone", "Europe/Zurich"]).unwrap().schedule.unwrap();
     assert_eq!((moved.cron.as_str(), moved.time_zone.as_str(), moved.overlap), ("0 3 * * *", "Europe/Zurich", Overlap::Replace));
     assert_eq!(update(&made, &["--schedule="]).unwrap().schedule, None);
-    assert!(create(&["--schedule", "0 3 * * *", "a"]).unwrap_err().contains("--schedule is for jobs"));
+    assert!(create(&["--schedule", "0 3 * * *", "a"]).unwrap_err().contains("--schedule requires --mode replicated-job or global-job"));
     assert!(create(&["--mode=global-job", "--time-zone=UTC", "a"]).unwrap_err().contains("with a --schedule"));
 }
 
@@ -152,7 +153,7 @@ fn checks_are_set_kept_and_taken_away() {
     assert_eq!((timed.test, timed.interval), (HealthTest::Inherit, Some(Duration::from_secs(3))));
     assert_eq!(update(&with, &["--health-cmd="]).unwrap().task.container.health.test, HealthTest::Inherit);
     assert!(create(&["--no-healthcheck", "--health-cmd=true", "a"]).unwrap_err().contains("cannot be used with"));
-    assert!(create(&["--readiness-retries=2", "a"]).unwrap_err().contains("give --readiness-cmd"));
+    assert!(create(&["--readiness-retries=2", "a"]).unwrap_err().contains("add one with --readiness-cmd"));
     let ready = update(&old(), &["--readiness-cmd=test -f /r"]).unwrap();
     assert_eq!(ready.task.container.readiness.as_ref().map(|check| &check.test), Some(&HealthTest::CmdShell("test -f /r".into())));
     assert_eq!(update(&ready, &["--readiness-cmd="]).unwrap().task.container.readiness, None);
@@ -191,7 +192,7 @@ fn placement_is_added_to_and_taken_from() {
     assert_eq!(new.task.on_node_lost, NodeLoss::Keep);
     for (flag, why) in [
         ("--placement-pref=zone", "spread=node.labels.zone"),
-        ("--affinity=service==", "names no service"),
+        ("--affinity=service==", "is missing a service name"),
         ("--generic-resource=gpu", "gpu=2"),
         ("--generic-resource=gpu=0", "gpu=2"),
         ("--platform=linux", "linux/amd64"),
@@ -255,14 +256,14 @@ fn networks_have_two_forms_and_those_of_others_stand_alone() {
     let asked = NetworkAttachment { address: Some([10, 0, 0, 1].into()), ..attached(BACK, &[]) };
     assert_eq!(made(&["--network=name=back,ip=10.0.0.1"]), Ok((NetworkMode::Default, vec![asked])));
     for (line, why) in [
-        (&["--network=back", "--network=name=back,alias=x"][..], "named twice"),
-        (&["--network=host", "--network=back"], "stand alone"),
-        (&["--network=alias=x"], "has no name of a network"),
-        (&["--network=name=back,ip=10.0.0"], "no IPv4 address"),
-        (&["--network=name=back,mac=1"], "no key of a network"),
-        (&["--network=name=host,alias=x"], "no names and addresses without a network"),
+        (&["--network=back", "--network=name=back,alias=x"][..], "given twice"),
+        (&["--network=host", "--network=back"], "cannot be combined with other networks"),
+        (&["--network=alias=x"], "has no network name"),
+        (&["--network=name=back,ip=10.0.0"], "not an IPv4 address"),
+        (&["--network=name=back,mac=1"], "unknown network option"),
+        (&["--network=name=host,alias=x"], "alias and ip require a cluster network"),
         (&["--network=container:web.1"], "as service:NAME"),
-        (&["--network=bridge:x"], "is no network"),
+        (&["--network=bridge:x"], "invalid network"),
         (&["--network="], "is missing"),
     ] {
         let said = made(line).unwrap_err();
@@ -274,18 +275,18 @@ fn networks_have_two_forms_and_those_of_others_stand_alone() {
 fn an_update_adds_and_takes_networks() {
     let plain = create(&["a"]).unwrap();
     let of = |spec: &ServiceSpec, line: &[&str]| update(spec, line).map(|spec| (spec.task.network, spec.task.networks));
-    // Who adds a network means to keep the others, the default one too.
+    // Adding a network keeps the existing ones, including the default network.
     let both = update(&plain, &["--network-add=name=back,alias=db"]).unwrap();
     assert_eq!(both.task.networks, [attached(DEFAULT_NETWORK, &[]), attached(BACK, &["db"])]);
     assert_eq!(of(&both, &["--network-add=back"]).unwrap().1, [attached(DEFAULT_NETWORK, &[]), attached(BACK, &[])]);
     assert_eq!(of(&both, &["--network-rm=default"]).unwrap().1, [attached(BACK, &["db"])]);
     assert_eq!(of(&both, &["--network-rm=back"]).unwrap(), (NetworkMode::Default, vec![]));
     assert_eq!(of(&plain, &["--network-rm=default", "--network-add=front"]).unwrap().1, [attached(FRONT, &[])]);
-    assert!(of(&plain, &["--network-rm=default"]).unwrap_err().what.contains("is in the default one"));
+    assert!(of(&plain, &["--network-rm=default"]).unwrap_err().what.contains("cannot remove the default network"));
     let host = update(&plain, &["--network-add=host"]).unwrap();
     assert_eq!((host.task.network.clone(), host.task.networks.len()), (NetworkMode::Host, 0));
-    assert!(of(&both, &["--network-add=host"]).unwrap_err().what.contains("in no other network"));
-    assert!(of(&host, &["--network-add=back"]).unwrap_err().what.contains("stands alone"));
+    assert!(of(&both, &["--network-add=host"]).unwrap_err().what.contains("cannot be combined with other networks"));
+    assert!(of(&host, &["--network-add=back"]).unwrap_err().what.contains("uses --network host, so the network back cannot be added"));
     let beside = update(&plain, &["--network-add=service:vpn"]).unwrap();
     assert_eq!(of(&beside, &["--network-rm=service:vpn"]), Ok((NetworkMode::Default, vec![])));
     assert_eq!(of(&host, &["--network-rm=host", "--network-add=back"]).unwrap(), (NetworkMode::Default, vec![attached(BACK, &[])]));
@@ -385,7 +386,7 @@ fn what_is_not_there_cannot_be_taken_away() {
     ] {
         let failure = update(&old(), &[&format!("{flag}={missing}")]).unwrap_err();
         assert!(failure.what.starts_with(flag) && failure.exit == Exit::NotFound, "{failure:?}");
-        assert_eq!(failure.causes, [Cause::Words(format!("it has {has}"))], "{flag}");
+        assert_eq!(failure.causes, [Cause::Words(format!("current values: {has}"))], "{flag}");
     }
     let outside = update(&old(), &["--publish-rm=8080"]).unwrap_err();
     assert!(outside.fixes[0].ends_with("cluster service update --publish-rm 80 web"), "{outside:?}");

@@ -1,17 +1,18 @@
-//! Lines as people type them, who know docker or type fast. A line that is proposed has all their flags, and the parser takes it.
+//! Tests with typos and Docker habits. A suggested command line must keep all flags and be accepted
+//! by the parser.
 
 use super::*;
 
-/// What is said: the first line, and the one that is proposed.
+/// Returns the error message and the suggested command line.
 fn said(typed: &str) -> (String, Option<String>) {
     let typed = Line(cluster_client::spec::words::split(typed).unwrap());
-    let Verdict::Wrong(error) = typed.judge() else { panic!("{typed} is understood") };
+    let Verdict::Wrong(error) = typed.judge() else { panic!("{typed} parses without an error") };
     let failure = line(&typed, &error).unwrap_or_else(|| panic!("{typed}: {error}"));
     let proposed = failure.fixes.iter().flat_map(|fix| fix.find("cluster ").map(|at| fix[at..].to_owned())).next();
     (failure.what, proposed)
 }
 
-/// What was typed, and the line that is proposed.
+/// Typed command lines and the expected suggestions.
 const MEANT: &[(&str, &str)] = &[
     ("servce sacle web=5", "service scale web=5"),
     ("service sacle --detach web=5 api=2", "service scale --detach web=5 api=2"),
@@ -64,13 +65,13 @@ const MEANT: &[(&str, &str)] = &[
     ("service create --replicas -1 nginx", "service create --help"),
 ];
 
-/// What was typed, and a part of the sentence that says why it is not to be had.
+/// Unsupported command lines and a part of the expected explanation.
 const MISSING: &[(&str, &str)] = &[
     ("compose up", "cluster deploy, plan and down"),
-    ("volume update data", "a volume is not changed"),
-    ("container top", "the processes of a container"),
-    ("swarm update --task-history-limit 3", "how many ended tasks are kept"),
-    ("swarm ca --rotate", "root certificate"),
+    ("volume update data", "a volume's options cannot be changed"),
+    ("container top", "a container's processes"),
+    ("swarm update --task-history-limit 3", "the task history limit"),
+    ("swarm ca --rotate", "root CA certificate"),
     ("init --listen-addr 10.0.0.1", "`cluster daemon --listen-addr ADDRESS:PORT`"),
     ("join --availability drain --token T m1", "`cluster node update --availability drain HOSTNAME`"),
     ("network connect back web", "`cluster service update --network-add NETWORK SERVICE`"),
@@ -85,7 +86,7 @@ fn a_proposed_line_has_all_that_was_typed_and_is_taken_by_the_parser() {
         let (what, proposed) = said(typed);
         assert_eq!(proposed.as_deref(), Some(format!("cluster {meant}").as_str()), "{typed}: {what}");
         let line = Line(cluster_client::spec::words::split(meant).unwrap());
-        assert!(matches!(line.judge(), Verdict::Good), "{typed}: the parser does not take {line}");
+        assert!(matches!(line.judge(), Verdict::Good), "{typed}: the parser rejects {line}");
     }
 }
 

@@ -1,4 +1,5 @@
-//! The build that an upgrade brings: the program, taken out of what `deploy/package` makes, or as it is.
+//! Loads the `cluster` binary to install, from an executable or from a package built by
+//! `deploy/package`.
 
 use std::io::Read;
 use std::path::Path;
@@ -8,57 +9,57 @@ use bytes::Bytes;
 use cluster_client::{Exit, Failure};
 use flate2::read::GzDecoder;
 
-/// No program is larger: who names a wrong file shall not fill the memory.
+/// Limits decompression, so that a wrong file cannot exhaust memory.
 const LARGEST: u64 = 1 << 30;
-/// What a program begins with.
+/// The first bytes of an ELF executable.
 const ELF: &[u8] = b"\x7fELF";
-/// Where the processor stands in an ELF header, and those that builds are made for.
+/// The offset of `e_machine` in an ELF header, and its values for the supported architectures.
 const PROCESSOR: usize = 18;
 const PROCESSORS: [(u8, &str); 2] = [(0x3e, "x86_64"), (0xb7, "aarch64")];
 
-/// See the module.
+/// A `cluster` binary, loaded into memory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Build {
     pub(crate) program: Bytes,
-    /// SHA-256 of the program, hexadecimal.
+    /// The SHA-256 of the binary, in hexadecimal.
     pub(crate) digest: String,
-    /// The processors that it runs on, as nodes name them.
+    /// The CPU architecture, as nodes report it.
     pub(crate) processor: String,
 }
 
 impl Build {
-    /// Reads a file.
+    /// Loads the binary from an executable, a .deb or a .tar.gz.
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
         let bytes = std::fs::read(path).map_err(|error| missing(path, &error))?;
         let program = program(&bytes).ok().flatten().ok_or_else(|| {
-            let failure = Failure::new("E0211", format!("{} holds no program `cluster`", path.display())).exit(Exit::Usage);
-            failure.fix("name the program itself, or a .deb or .tar.gz that deploy/package made").note("Nothing was changed.")
+            let failure = Failure::new("E0211", format!("{} does not contain a `cluster` binary", path.display())).exit(Exit::Usage);
+            failure.fix("pass the binary itself, or a .deb or .tar.gz built by deploy/package").note("Nothing was changed.")
         })?;
         let processor =
-            PROCESSORS.iter().find(|(number, _)| program.get(PROCESSOR) == Some(number)).map_or("another processor", |(_, name)| name);
+            PROCESSORS.iter().find(|(number, _)| program.get(PROCESSOR) == Some(number)).map_or("an unsupported architecture", |(_, name)| name);
         Ok(Self { digest: hex(&program), processor: processor.to_owned(), program: program.into() })
     }
 }
 
-/// SHA-256, hexadecimal.
+/// Returns the SHA-256 of `bytes` in hexadecimal.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// A version is no file: there is no place yet that versions come from.
+/// Returns the error for an unreadable file, with a hint if its name looks like a version number.
 fn missing(path: &Path, error: &std::io::Error) -> Failure {
     let name = path.display().to_string();
     let is_version = name.trim_start_matches('v').starts_with(|c: char| c.is_ascii_digit()) && !name.contains('/');
     let failure = Failure::new("E0211", format!("{name}: {error}")).exit(Exit::Usage).note("Nothing was changed.");
     if is_version {
         return failure
-            .cause("a version has no place yet that it could be fetched from")
-            .fix("get that build yourself and name its file: the program, a .deb or a .tar.gz");
+            .cause("downloading a release by version number is not supported yet")
+            .fix("download that version yourself and pass its file: the binary, a .deb or a .tar.gz");
     }
     failure
 }
 
-/// The program in a file, if there is one.
+/// Extracts the binary from a file's contents, if there is one.
 fn program(bytes: &[u8]) -> std::io::Result<Option<Vec<u8>>> {
     if bytes.starts_with(ELF) {
         return Ok(Some(bytes.to_vec()));
@@ -76,7 +77,8 @@ fn program(bytes: &[u8]) -> std::io::Result<Option<Vec<u8>>> {
     Ok(None)
 }
 
-/// The program in a packed tar. Completions have its name too.
+/// Finds the binary in a gzipped tar archive. Shell completion files have the same name, so the
+/// content is checked too.
 fn unpacked(packed: impl Read) -> std::io::Result<Option<Vec<u8>>> {
     for entry in tar::Archive::new(GzDecoder::new(packed).take(LARGEST)).entries()? {
         let mut entry = entry?;

@@ -1,4 +1,4 @@
-//! The binaries that a command installs on hosts: at most one for each architecture.
+//! The binaries that a command installs on hosts, at most one per architecture.
 
 use std::path::{Path, PathBuf};
 
@@ -6,26 +6,26 @@ use cluster_client::{Exit, Failure};
 
 use super::Build;
 
-/// One binary for each of some architectures.
+/// A set of binaries, at most one per architecture.
 #[derive(Debug, Default)]
 pub(crate) struct Builds(Vec<Build>);
 
 impl Builds {
-    /// Reads the files that the user named.
+    /// Loads the files that the user passed.
     pub(crate) fn read(files: &[PathBuf]) -> Result<Self, Failure> {
         let mut builds = Self::default();
         for file in files {
             let build = Build::read(file)?;
             if builds.find(&build.processor).is_some() {
-                let failure = Failure::new("E0211", format!("{} is the second binary for {}", file.display(), build.processor));
-                return Err(failure.exit(Exit::Usage).fix("name one file for each architecture").note("Nothing was changed."));
+                let failure = Failure::new("E0211", format!("{} is a second binary for {}", file.display(), build.processor));
+                return Err(failure.exit(Exit::Usage).fix("pass only one file per architecture").note("Nothing was changed."));
             }
             builds.0.push(build);
         }
         Ok(builds)
     }
 
-    /// Adds the running binary, unless there is another one for its architecture.
+    /// Adds the running binary, unless the set already has one for its architecture.
     pub(crate) fn or_own(mut self) -> Result<Self, Failure> {
         if self.find(std::env::consts::ARCH).is_none() {
             self.0.push(Build::read(Path::new("/proc/self/exe"))?);
@@ -33,17 +33,17 @@ impl Builds {
         Ok(self)
     }
 
-    /// The binary for an architecture, named as `uname -m` does.
+    /// Returns the binary for an architecture, named as by `uname -m`.
     pub(crate) fn find(&self, architecture: &str) -> Option<&Build> {
         self.0.iter().find(|build| build.processor == architecture)
     }
 
-    /// The architectures, for a message.
+    /// Lists the architectures, for use in a message.
     pub(crate) fn architectures(&self) -> String {
         self.0.iter().map(|build| build.processor.as_str()).collect::<Vec<_>>().join(" and ")
     }
 
-    /// The beginnings of the digests, for a message.
+    /// Lists the shortened digests, for use in a message.
     pub(crate) fn digests(&self) -> String {
         self.0.iter().map(|build| &build.digest[..12]).collect::<Vec<_>>().join(" and ")
     }

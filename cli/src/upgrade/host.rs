@@ -1,4 +1,5 @@
-//! One host of an upgrade: it gets the build through the cluster, and counts as done when it is as it was before, but for the build.
+//! Upgrades one host. The binary is uploaded through the cluster, and the upgrade is complete when
+//! the node is ready again and none of its tasks has failed.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -13,19 +14,21 @@ use crate::print;
 use crate::render::age::took;
 use crate::setup::{Running, SLOW_START};
 
-/// How long a host may take to be as it was. Its own watch gives a build up before.
+/// How long a host may take to become ready again. The host's upgrade supervisor rolls back before
+/// this expires.
 const TIMEOUT: Duration = SLOW_START.saturating_add(Duration::from_secs(60));
-/// How often it is looked.
+/// The interval between checks of the host.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// How often the build is sent again after a broken transfer, which a busy host can cause, and the pause before that.
+/// How many times a failed upload is retried, and the delay before each retry. A busy host can
+/// cause such failures.
 const RESENDS: u32 = 3;
 const RESEND_PAUSE: Duration = Duration::from_secs(5);
 
-/// How a task ends that nobody ended on purpose.
+/// The states of tasks that ended unintentionally.
 const ENDED: [TaskState; 3] = [TaskState::Failed, TaskState::Rejected, TaskState::Orphaned];
 
-/// See the module.
+/// The upgrade of one host.
 pub(crate) struct Host<'a> {
     client: &'a Client,
     node: NodeView,
@@ -36,60 +39,62 @@ impl<'a> Host<'a> {
         Self { client, node }
     }
 
-    /// Has it run the build. One that does already is left as it is.
+    /// Upgrades the host to `build`, unless it already runs that binary.
     pub(crate) async fn upgrade(&self, build: &Build) -> Result<(), Failure> {
         let runs = |view: &TaskView| view.task.status.state == TaskState::Running;
         let begun = Instant::now();
         let tasks: BTreeSet<TaskId> = self.tasks().await?.into_iter().filter(runs).map(|view| view.task.id).collect();
         if self.running().await.map_err(too_old)?.digest == build.digest {
-            self.say("runs this build already");
+            self.say("already up to date");
             return Ok(());
         }
         self.bring(build).await?;
         let brought = Instant::now();
         while !self.is_done(build, &tasks).await? {
             if brought.elapsed() > TIMEOUT {
-                let failure = Failure::new("E0504", format!("not as it was within {}", took(TIMEOUT))).exit(Exit::Timeout);
-                return Err(failure.fix(format!("see why: cluster node ps {0}     and on that host: cluster status", self.name())));
+                let failure = Failure::new("E0504", format!("the node did not become ready within {}", took(TIMEOUT))).exit(Exit::Timeout);
+                return Err(failure.fix(format!("investigate with: cluster node ps {0}     and on that host: cluster status", self.name())));
             }
             tokio::time::sleep(LOOK).await;
         }
-        self.say(&format!("runs the new build, and its {} tasks run on ({})", tasks.len(), took(begun.elapsed())));
+        self.say(&format!("upgraded; tasks still running: {} (took {})", tasks.len(), took(begun.elapsed())));
         Ok(())
     }
 
-    /// Whether it is ready with the build, and what ran still does. Nobody may answer for a moment: the one who is asked may be the one that is upgraded.
+    /// Returns whether the node is ready and runs the new binary, and fails if it rolled back or
+    /// lost tasks. Request errors are ignored, because the manager that serves them may be the one
+    /// being upgraded.
     async fn is_done(&self, build: &Build, before: &BTreeSet<TaskId>) -> Result<bool, Failure> {
         let Ok(running) = self.running().await else { return Ok(false) };
         if running.digest != build.digest && !running.trouble.is_empty() {
             let failure =
-                Failure::new("E0214", "the new build is not well there, and the host went back to the one it had").cause(running.trouble);
-            return Err(failure.fix(format!("see what it said, on {}: journalctl -u cluster", self.name())));
+                Failure::new("E0214", "the new version did not become healthy, so the host was rolled back").cause(running.trouble);
+            return Err(failure.fix(format!("check the daemon's log on {}: journalctl -u cluster", self.name())));
         }
         let id = self.node.node.id.to_string();
         let (Ok(view), Ok(tasks)) = (self.client.one::<NodeView>(&id).await, self.tasks().await) else { return Ok(false) };
         let lost = tasks.iter().filter(|view| before.contains(&view.task.id) && ENDED.contains(&view.task.status.state));
         let lost: Vec<String> = lost.map(|view| view.task.name(&view.service_name)).collect();
         if !lost.is_empty() {
-            let failure = Failure::new("E0216", format!("tasks ended while the build was replaced: {}", lost.join(", "))).exit(Exit::Tasks);
-            return Err(failure.fix(format!("see why: cluster node ps {}", self.name())));
+            let failure = Failure::new("E0216", format!("tasks failed during the upgrade: {}", lost.join(", "))).exit(Exit::Tasks);
+            return Err(failure.fix(format!("see their errors: cluster node ps {}", self.name())));
         }
         let is_ready = view.node.status.state == NodeState::Ready && (view.reachable || !view.node.is_manager());
         Ok(running.digest == build.digest && is_ready)
     }
 
-    /// Which build it runs, as its daemon says.
+    /// Queries the daemon for the binary that it is running.
     async fn running(&self) -> Result<Running, Failure> {
         let (said, _) = self.call(String::new(), None).await?;
-        serde_json::from_str(&said).map_err(|error| Failure::new("E0901", format!("the host says what nobody understands: {error}")))
+        serde_json::from_str(&said).map_err(|error| Failure::new("E0901", format!("unexpected response from the host: {error}")))
     }
 
-    /// Sends it the build, which it tries before it takes it.
+    /// Uploads the binary. The host checks that it runs before switching to it.
     async fn bring(&self, build: &Build) -> Result<(), Failure> {
         let mut sent = self.call(build.digest.clone(), Some(build)).await;
         for _ in 0..RESENDS {
             let Err(failure) = &sent else { break };
-            print::words(&format!("  warn  {:<12} {}; trying again", self.name(), failure.what));
+            print::words(&format!("  warn  {:<12} {}; retrying", self.name(), failure.what));
             tokio::time::sleep(RESEND_PAUSE).await;
             // The connection may have broken because the daemon has already switched.
             if self.running().await.is_ok_and(|running| running.digest == build.digest) {
@@ -101,12 +106,12 @@ impl<'a> Host<'a> {
             (_, refusal) if refusal.is_empty() => Ok(()),
             (_, refusal) => {
                 let why = refusal.lines().next().unwrap_or_default().split_once(": ").map_or(refusal.as_str(), |(_, why)| why);
-                Err(Failure::new("E0212", why).note("Nothing was changed there."))
+                Err(Failure::new("E0212", why).note("Nothing was changed on that host."))
             }
         }
     }
 
-    /// Speaks with the host's daemon. What was said as an answer, and as an error.
+    /// Sends an upgrade request to the host's daemon. Returns the supervisor's stdout and stderr.
     async fn call(&self, digest: String, build: Option<&Build>) -> Result<(String, String), Failure> {
         let what = What::Upgrade(pb::Upgrade { digest });
         let mut call = Call::open(self.client, &self.node.node.id.to_string(), what).await?;
@@ -146,12 +151,13 @@ impl<'a> Host<'a> {
     }
 }
 
-/// A build that knows no upgrades is replaced over ssh.
+/// Recognizes the errors of a version that predates `cluster upgrade`, and suggests upgrading over
+/// ssh.
 fn too_old(failure: Failure) -> Failure {
     const SIGNS: [&str; 3] = ["does not know what is wanted", "no service or task", "has an older version of cluster"];
     if !SIGNS.iter().any(|sign| failure.what.contains(sign)) {
         return failure;
     }
-    let old = Failure::new("E0215", "a build that runs here is older than `cluster upgrade`");
-    old.fix("replace the builds over ssh, which leaves containers alone too: cluster node add USER@HOST...").note("Nothing was changed.")
+    let old = Failure::new("E0215", "a node runs a version that does not support `cluster upgrade`");
+    old.fix("upgrade over ssh instead, which also leaves containers running: cluster node add USER@HOST...").note("Nothing was changed.")
 }

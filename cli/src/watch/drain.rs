@@ -1,4 +1,5 @@
-//! Judges how far a drain is: pure, from one look after the other. A task has moved when the node has nothing left of it.
+//! Tracks the progress of a node drain from successive polls, without I/O. A task counts as moved
+//! once it holds no resources on the node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,12 +11,13 @@ use super::progress::{Step, Verdict};
 use crate::render::age::took;
 use crate::render::row::task_error;
 
-/// A node that is drained, as it was seen so far.
+/// The progress of a drain so far.
 #[derive(Debug, Clone)]
 pub(crate) struct Drain {
     node: NodeId,
     hostname: String,
-    /// What was said of each place that had a task there; none once it has moved.
+    /// The last reported status of each slot that had a task on the node, or `None` once it has
+    /// moved.
     places: BTreeMap<String, Option<String>>,
 }
 
@@ -24,7 +26,8 @@ impl Drain {
         Self { node, hostname: hostname.to_owned(), places: BTreeMap::new() }
     }
 
-    /// A look at the tasks of the services that have, or had, tasks there; `stuck` says why some cannot move, by name.
+    /// Records a poll of the tasks of the affected services. `stuck` maps task names to the reason
+    /// why they cannot move.
     pub(crate) fn look(&mut self, tasks: &[TaskView], stuck: &BTreeMap<String, String>, elapsed: Duration) -> Step {
         let here = |view: &&TaskView| view.task.node == Some(self.node) && view.task.holds_resources();
         let left: BTreeMap<String, String> = tasks.iter().filter(here).map(|view| (view.name(), self.how(view, tasks, stuck))).collect();
@@ -46,15 +49,15 @@ impl Drain {
         Step { running: goal - left, goal, unit: "moved", lines, now, verdict, ..Step::default() }
     }
 
-    /// What is still there, when the caller waits no longer.
+    /// Returns the timeout error, which lists the remaining tasks.
     pub(crate) fn late(&self, elapsed: Duration) -> Failure {
         let left = self.left();
         let tasks = if left.len() == 1 { "1 task".to_owned() } else { format!("{} tasks", left.len()) };
         let failure = Failure::new("E0307", format!("{} still has {tasks} after {}", self.hostname, took(elapsed))).exit(Exit::Timeout);
         left.into_iter()
             .fold(failure, Failure::cause)
-            .fix(format!("look again: cluster node drain {0}     or end it: cluster node update --availability active {0}", self.hostname))
-            .note("The drain goes on: new tasks are not placed there.")
+            .fix(format!("keep waiting: cluster node drain {0}     or cancel the drain: cluster node update --availability active {0}", self.hostname))
+            .note("The drain continues in the background, and no new tasks are scheduled on the node.")
     }
 
     fn left(&self) -> Vec<String> {
@@ -67,10 +70,10 @@ impl Drain {
     }
 
     fn undo(&self) -> String {
-        format!("let it take tasks again: cluster node update --availability active {}", self.hostname)
+        format!("to schedule tasks on it again: cluster node update --availability active {}", self.hostname)
     }
 
-    /// How a task of the node goes away.
+    /// Describes the progress of moving one task off the node.
     fn how(&self, view: &TaskView, tasks: &[TaskView], stuck: &BTreeMap<String, String>) -> String {
         let other = |other: &&TaskView| other.task.is_wanted() && other.task.node != Some(self.node) && is_of(other, view);
         let successor = tasks.iter().filter(other).max_by_key(|other| other.task.id);
@@ -78,25 +81,25 @@ impl Drain {
             return format!("cannot move: {}", reason.lines().collect::<Vec<_>>().join("; "));
         }
         match successor {
-            _ if view.task.slot == 0 => "stops: it runs once on each node".to_owned(),
-            None if view.task.is_wanted() => "waits for its turn".to_owned(),
-            None => "stops".to_owned(),
+            _ if view.task.slot == 0 => "stopping (global services are not moved)".to_owned(),
+            None if view.task.is_wanted() => "waiting for its turn".to_owned(),
+            None => "stopping".to_owned(),
             Some(next) if next.task.status.state <= TaskState::Pending => match task_error(next) {
-                error if error.is_empty() => "its replacement waits for a node".to_owned(),
+                error if error.is_empty() => "its replacement is waiting for a node".to_owned(),
                 error => format!("cannot move: {}", error.lines().collect::<Vec<_>>().join("; ")),
             },
-            Some(next) if next.task.status.is_serving() => format!("-> {}: stops here", next.node_hostname),
+            Some(next) if next.task.status.is_serving() => format!("-> {}: stopping the old task", next.node_hostname),
             Some(next) => format!("-> {}: {}", next.node_hostname, next.task.status.state),
         }
     }
 }
 
-/// Whether two tasks are of the same place of a service.
+/// Returns whether two tasks belong to the same slot of the same service.
 fn is_of(one: &TaskView, other: &TaskView) -> bool {
     (one.task.service, one.task.slot) == (other.task.service, other.task.slot)
 }
 
-/// Where a place is now.
+/// Describes where a slot's task runs after it has left the node.
 fn gone(place: &str, tasks: &[TaskView]) -> String {
     let there = tasks.iter().filter(|view| view.name() == place && view.task.holds_resources()).max_by_key(|view| view.task.id);
     there.map_or_else(|| "stopped".to_owned(), |view| format!("moved to {}", view.node_hostname))

@@ -1,4 +1,5 @@
-//! What the runs of a job say of a change that is waited for: whether its run is over, or when the next one begins.
+//! Decides from a job's status whether the awaited run has finished, or when the next scheduled run
+//! starts.
 
 use std::time::Duration;
 
@@ -8,12 +9,12 @@ use super::progress::{Goal, Step, Verdict};
 use super::summary;
 use crate::render::age;
 
-/// How it stands, when the runs say so. Else it is for the tasks to say.
+/// Returns the outcome if the job's status determines it, or `None` if it depends on the tasks.
 pub(super) fn verdict(service: &ServiceView, goal: &Goal, step: &Step, elapsed: Duration) -> Option<Verdict> {
-    // Until the managers have looked at the change, the runs are of what was before it.
+    // Until the managers have processed the change, the status describes earlier runs.
     let Some(job) = service.service.job.as_ref().filter(|job| job.cause >= goal.version.0) else { return Some(Verdict::Going) };
     if service.spec().schedule.is_some() && goal.run.is_none() {
-        let next = job.next.map(|next| format!("{} runs next at {}", goal.name, rfc3339(next)));
+        let next = job.next.map(|next| format!("{} is next scheduled to run at {}", goal.name, rfc3339(next)));
         return Some(
             next.map_or(Verdict::Going, |next| Verdict::Ended(next, Some(format!("run it now: cluster service restart {}", goal.name)))),
         );

@@ -1,5 +1,6 @@
-//! Judges how far a service is: pure, from one look after the other. Decides what is worth a line, and whether it can still get there.
-//! What an update's status and a job's runs say about that is in the files beside.
+//! Tracks a service's progress from successive polls, without I/O. Decides which changes to report
+//! and whether the service can still converge. The `rollout` and `job` modules interpret the update
+//! and job statuses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,114 +12,116 @@ use super::summary;
 use super::{job, rollout};
 use crate::render::row::{service_warning as warning, task_error};
 
-/// So often a place may fail before it is given up.
+/// The number of task failures in one slot after which the wait fails.
 const FAILURES: usize = 3;
-/// So long tasks may wait for a node before that is called impossible.
+/// How long tasks may stay unschedulable before the wait fails.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The managers have looked at a change after this time: a global service has its tasks, and an update that has anything to replace a status.
+/// The time within which the managers are assumed to have processed a change: a global service has
+/// its tasks, and an update that replaces anything has a status.
 const LOOKED: Duration = Duration::from_secs(2);
-/// Above this many tasks not each one gets a line.
+/// Above this number of tasks, only errors and counts are reported.
 const MANY: u64 = 20;
 
-/// What is waited for.
+/// The change to wait for.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Goal {
-    /// The service.
+    /// The service's name.
     pub(crate) name: String,
-    /// The spec version that the command made.
+    /// The spec version that the command created.
     pub(crate) version: Version,
-    /// Tasks of older specs do not count: set when the task template changed.
+    /// Tasks of spec versions below this do not count. Set when the task template changed.
     pub(crate) floor: Option<Version>,
-    /// Tasks that ended before the command: not its failures.
+    /// Tasks that had ended before the command, which do not count as its failures.
     pub(crate) ended: BTreeSet<TaskId>,
-    /// The command asked for a rollback: one that completes is no failure.
+    /// Whether the command requested a rollback, so that a completed rollback is a success.
     pub(crate) rollback: bool,
-    /// The command asked for a run of a job: the first one that counts.
+    /// The first job run that counts, if the command started a run.
     pub(crate) run: Option<u64>,
-    /// How long the goal must hold before it counts, if that is longer than usual.
+    /// How long the goal must hold before it counts, if longer than the default.
     pub(crate) settle: Duration,
 }
 
-/// What was seen so far.
+/// The progress observed so far.
 #[derive(Debug, Clone)]
 pub(crate) struct Progress {
     goal: Goal,
     seen: BTreeMap<TaskId, (TaskState, String)>,
-    /// Ended tasks by place.
+    /// The tasks that have ended, by slot.
     failures: BTreeMap<String, Vec<TaskId>>,
-    /// Whether a new task ever ran.
+    /// Whether any new task has reached the running state.
     ran: bool,
-    /// Since when some tasks only wait for a node.
+    /// When the only remaining work became tasks that cannot be scheduled.
     stuck: Option<Duration>,
-    /// Whether another service that this one depends on is still on its way.
+    /// Whether a dependency of this service is still being waited for.
     waits: bool,
-    /// Since when all tasks run, though no update of the change is known.
+    /// When all tasks were first seen running without an update for this change.
     idle: Option<Duration>,
-    /// The last count that had a line, and whether there was a look at all.
+    /// The last reported count, or `None` before the first poll.
     counted: Option<(u64, u64)>,
     blind: bool,
-    /// The last state of the update that had a line.
+    /// The last reported update state.
     update: Option<UpdateState>,
-    /// What the last look had to warn of, and what was said of it.
+    /// The warnings seen in the last poll, and those already reported.
     troubles: BTreeSet<String>,
     warned: BTreeSet<String>,
 }
 
-/// What one look showed.
+/// The result of one poll.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Step {
-    /// Tasks that run, or completed, and count.
+    /// The number of running or completed tasks that count toward the goal.
     pub(crate) running: u64,
-    /// Tasks that should.
+    /// The desired number of tasks.
     pub(crate) goal: u64,
-    /// What they should: `running`, `updated` or `completed`.
+    /// The label of the count: `running`, `updated` or `completed`.
     pub(crate) unit: &'static str,
-    /// Tasks of the spec before that serve meanwhile.
+    /// The number of tasks of the previous spec that are still serving.
     pub(crate) old: u64,
-    /// What is worth a line each.
+    /// The changes to report, one per line.
     pub(crate) lines: Vec<String>,
-    /// What is not as it should be, though nobody waits for it.
+    /// Problems that do not block the wait.
     pub(crate) warnings: Vec<String>,
-    /// What a live line says beside the count.
+    /// The status shown next to the count in the progress bar.
     pub(crate) now: String,
-    /// What the last line says beside the count.
+    /// The remark appended to the final line.
     pub(crate) remark: String,
     pub(crate) verdict: Verdict,
-    /// Why tasks wait for a node.
+    /// The reasons why tasks are not scheduled.
     pub(super) pending: Vec<String>,
-    /// How tasks ended.
+    /// Descriptions of the tasks that ended.
     pub(super) ended: Vec<String>,
-    /// Whether any of those had a container, which may have written something.
+    /// Whether any of the ended tasks had a container, and so may have logs.
     pub(super) wrote: bool,
 }
 
 impl Step {
-    /// Of something that is no task.
+    /// Creates an update that counts something other than tasks.
     pub(crate) fn of(running: u64, goal: u64, unit: &'static str, now: &str) -> Self {
         Self { running, goal, unit, now: now.to_owned(), ..Self::default() }
     }
 
-    /// `is at 3/5`, or `has 3/5 updated, and 2 old tasks serve`.
+    /// Describes the count: `is at 3/5`, or `has 3/5 updated, with 2 old tasks still serving`.
     pub(super) fn at(&self) -> String {
         let Self { running, goal, unit, old, .. } = self;
         match old {
             0 => format!("is at {running}/{goal}"),
-            old => format!("has {running}/{goal} {unit}, and {}", serve(*old)),
+            old => format!("has {running}/{goal} {unit}, with {}", serve(*old)),
         }
     }
 }
 
 fn serve(old: u64) -> String {
-    if old == 1 { "1 old task serves".to_owned() } else { format!("{old} old tasks serve") }
+    if old == 1 { "1 old task still serving".to_owned() } else { format!("{old} old tasks still serving") }
 }
 
-/// How it stands.
+/// The state of a wait.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) enum Verdict {
     #[default]
     Going,
     Reached,
-    /// What was waited for is there, though it is not that all tasks run: this is said instead, and then what to do next.
+    /// The wait succeeded in some other way than all tasks running. Holds the final message and an
+    /// optional next step.
     Ended(String, Option<String>),
     Cannot(Failure),
 }
@@ -149,12 +152,13 @@ impl Progress {
         self.goal.settle
     }
 
-    /// Whether a service that this one depends on is still on its way: so long nobody loses patience with this one.
+    /// Sets whether a dependency is still being waited for. While it is, unscheduled tasks do not
+    /// time out.
     pub(crate) fn waits(&mut self, waits: bool) {
         self.waits = waits;
     }
 
-    /// A look at the service.
+    /// Records a poll of the service and its tasks.
     pub(crate) fn look(&mut self, service: &ServiceView, tasks: &[TaskView], elapsed: Duration) -> Step {
         let is_job = service.spec().mode.is_job();
         let wanted: Vec<&TaskView> = tasks.iter().filter(|view| view.task.is_wanted()).collect();
@@ -201,15 +205,16 @@ impl Progress {
         }
     }
 
-    /// There is nobody to ask just now.
+    /// Records a poll that failed because the cluster is unavailable.
     pub(crate) fn blind(&mut self, failure: &Failure) -> Step {
-        let lines = if self.blind { Vec::new() } else { vec![format!("{}: {}; trying again", self.goal.name, failure.what)] };
+        let lines = if self.blind { Vec::new() } else { vec![format!("{}: {}; retrying", self.goal.name, failure.what)] };
         (self.blind, self.idle) = (true, None);
         let (running, goal) = self.counted.unwrap_or_default();
         Step { running, goal, unit: "running", lines, now: failure.what.clone(), ..Step::default() }
     }
 
-    /// The failure when the deadline passed: for want of a node, for failing tasks, or just for time.
+    /// Returns the error for an expired deadline: unschedulable tasks, failing tasks, or a plain
+    /// timeout.
     pub(crate) fn late(&self, step: &Step, elapsed: Duration) -> Failure {
         let name = &self.goal.name;
         if !step.pending.is_empty() {
@@ -221,13 +226,15 @@ impl Progress {
         }
     }
 
-    /// Whether nothing more will come: tasks have ended, the service never restarts them, and no other is on its way.
+    /// Returns whether tasks have ended, the service never restarts them, and no other task is
+    /// still starting.
     fn is_over(&self, service: &ServiceView, wanted: &[&TaskView]) -> bool {
         let never = service.spec().task.restart.condition == RestartCondition::None;
         never && !self.failures.is_empty() && wanted.iter().all(|view| view.task.status.state >= TaskState::Running)
     }
 
-    /// How many tasks serve and are of what is waited for. When no update begins though all serve, there was nothing to replace.
+    /// Counts the serving tasks that belong to the awaited change. If all tasks are serving and no
+    /// update starts, nothing needed replacing and all of them count.
     fn running(&mut self, service: &ServiceView, wanted: &[&TaskView], elapsed: Duration) -> u64 {
         let serving = || wanted.iter().filter(|view| view.task.status.is_serving());
         let all = serving().count() as u64;
@@ -240,7 +247,8 @@ impl Progress {
         serving().filter(|view| rollout::counts(service, &self.goal, view)).count() as u64
     }
 
-    /// Addresses and ports that the service did not get, each once. What only one look sees may be of the spec before.
+    /// Returns new warnings about the service, each only once. A warning must appear in two
+    /// consecutive polls, because the first may refer to the previous spec.
     fn warnings(&mut self, service: &ServiceView) -> Vec<String> {
         let now: BTreeSet<String> = service.troubles().map(str::to_owned).collect();
         let before = std::mem::replace(&mut self.troubles, now);
@@ -249,7 +257,7 @@ impl Progress {
         lasting.iter().map(|trouble| warning(&self.goal.name, trouble)).collect()
     }
 
-    /// Notes what changed since the last look, and says what of it is worth a line.
+    /// Records the changes since the last poll and returns the lines to report.
     fn changes(&mut self, service: &ServiceView, tasks: &[TaskView], (running, goal): (u64, u64), (unit, old): (&str, u64)) -> Vec<String> {
         let first = self.counted.is_none();
         let mut lines = Vec::new();
@@ -280,7 +288,7 @@ impl Progress {
         lines
     }
 
-    /// A large service gets a count for each tenth of its tasks.
+    /// Returns whether to report a new count. A large service reports it in steps of 10%.
     fn worth(&self, running: u64, goal: u64) -> bool {
         let Some((last, last_goal)) = self.counted else { return true };
         goal <= MANY || last_goal != goal || running == goal || running.abs_diff(last) >= goal / 10
@@ -300,13 +308,15 @@ impl Progress {
         }
     }
 
-    /// Whether it cannot get there any more: nothing is on its way, and what is not has failed often enough or waits for a node too long.
+    /// Fails the wait if tasks have failed too often, or if nothing is starting and tasks have been
+    /// unschedulable for too long.
     fn hopeless(&mut self, service: &ServiceView, tasks: &[TaskView], wanted: &[&TaskView], step: &Step, elapsed: Duration) -> Verdict {
         let (name, count) = (&self.goal.name, (step.running, step.goal));
         let running = |place: &String| tasks.iter().any(|view| view.task.status.state == TaskState::Running && view.name() == *place);
         let given_up = self.failures.iter().any(|(place, ended)| ended.len() >= FAILURES && !running(place));
         let none_ever_ran = !self.ran && self.failures.values().map(Vec::len).sum::<usize>() >= FAILURES;
-        // An update that judges its tasks itself is left to do so, and so is a job that gives up by itself.
+        // An update with its own failure action, or a job with limited attempts, is left to decide
+        // for itself.
         let judged = rollout::of(service, &self.goal).is_some_and(|update| update.state.is_running())
             && service.spec().update.failure_action != FailureAction::Continue
             || service.spec().mode.is_job() && service.spec().task.restart.max_attempts > 0;

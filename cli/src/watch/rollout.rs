@@ -1,4 +1,5 @@
-//! What the status of an update says of a change that is waited for: whether it is over, and how that is told.
+//! Decides from a service's update status whether the awaited change has finished, and how to
+//! report it.
 
 use cluster_client::{ServiceView, TaskView};
 use cluster_types::{UpdateState, UpdateStatus, Version};
@@ -6,14 +7,14 @@ use cluster_types::{UpdateState, UpdateStatus, Version};
 use super::progress::{Goal, Step, Verdict};
 use super::summary;
 
-/// The update that rolls the change out, or takes it back.
+/// Returns the update that rolls the change out or back.
 pub(super) fn of<'a>(service: &'a ServiceView, goal: &Goal) -> Option<&'a UpdateStatus> {
     let floor = goal.floor?;
     service.service.update.as_ref().filter(|update| update.target >= floor)
 }
 
-/// Whether a task is of the spec that is waited for. A finished rollout has judged that its tasks are; while the change is taken back, it is
-/// all that is not of the change itself.
+/// Returns whether a task belongs to the awaited spec. After a completed update all tasks do.
+/// During a rollback, all tasks do except those of the change being rolled back.
 pub(super) fn counts(service: &ServiceView, goal: &Goal, view: &TaskView) -> bool {
     let Some(floor) = goal.floor else { return true };
     let version = view.task.spec_version;
@@ -24,29 +25,29 @@ pub(super) fn counts(service: &ServiceView, goal: &Goal, view: &TaskView) -> boo
     }
 }
 
-/// What the last line says beside the count: of a completed update an order that it could not keep, and places that do not run it; and that
-/// somebody else has changed the service since, so that it is not as this command wanted it.
+/// Returns the remark for the final line: any caveats of a completed update (an order that it could
+/// not keep, or slots that are not running), and whether another change has superseded this one.
 pub(super) fn remark(service: &ServiceView, goal: &Goal) -> String {
     let completed = of(service, goal).filter(|update| update.state == UpdateState::Completed);
     let remark = completed.and_then(|update| update.message.strip_prefix("update completed")).unwrap_or_default();
     let newer = goal.version > Version::default() && service.service.spec_version > goal.version;
     let by_rollout = of(service, goal).is_some_and(|update| update.state.is_rollback());
     if newer && !by_rollout {
-        format!("{remark}; another change came after yours: see cluster service history {}", goal.name)
+        format!("{remark}; another change was made after yours: see cluster service history {}", goal.name)
     } else {
         remark.to_owned()
     }
 }
 
-/// How it stands, when the status says so. Else it is for the tasks to say.
+/// Returns the outcome if the update status determines it, or `None` if it depends on the tasks.
 pub(super) fn verdict(service: &ServiceView, goal: &Goal, step: &Step) -> Option<Verdict> {
     let update = of(service, goal)?;
     let name = &goal.name;
     match update.state {
         UpdateState::Canary if service.service.awaits_verdict() => None,
         UpdateState::Canary => {
-            let next = format!("go on: cluster rollout promote {name}     or go back: cluster service rollback {name}");
-            Some(Verdict::Ended(format!("{name} has its canaries: {}", update.message), Some(next)))
+            let next = format!("continue: cluster rollout promote {name}     or roll back: cluster service rollback {name}");
+            Some(Verdict::Ended(format!("the canaries of {name} are running: {}", update.message), Some(next)))
         }
         UpdateState::Paused | UpdateState::RollbackPaused => Some(Verdict::Cannot(summary::paused(name, update, step))),
         UpdateState::RollbackCompleted if !goal.rollback => Some(Verdict::Cannot(summary::rolled_back(&service.service, update, step))),

@@ -1,4 +1,5 @@
-//! Where progress is shown: a live line for each service on a terminal, one line for each change elsewhere. Words only, so on stderr.
+//! Displays progress on stderr: a live progress bar per service on a terminal, and one line per
+//! change otherwise.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -14,15 +15,15 @@ use crate::render::plain::plain;
 /// How progress is shown.
 #[derive(Debug, Clone)]
 pub(crate) enum Screen {
-    /// A line for each service, drawn again and again.
+    /// A progress bar for each service.
     Live(MultiProgress),
     /// One line for each change.
     Lines,
-    /// Only the end.
+    /// No progress output, only warnings.
     Quiet,
 }
 
-/// What shows one service.
+/// Displays the progress of one service.
 #[derive(Debug)]
 pub(crate) struct Report {
     screen: Screen,
@@ -30,7 +31,7 @@ pub(crate) struct Report {
 }
 
 impl Screen {
-    /// Live on a terminal that is one, and not in CI.
+    /// Selects live output on a capable terminal, except in CI.
     pub(crate) fn choose(quiet: bool) -> Self {
         let set = |name, not: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty() && value != not);
         let dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb");
@@ -41,7 +42,7 @@ impl Screen {
         }
     }
 
-    /// A place for one service.
+    /// Creates the reporter for one service.
     pub(crate) fn report(&self, name: &str) -> Report {
         let bar = match self {
             Self::Live(all) => {
@@ -54,7 +55,7 @@ impl Screen {
         Report { screen: self.clone(), bar }
     }
 
-    /// Leaves the terminal as it was.
+    /// Clears the progress bars.
     pub(crate) fn close(&self) {
         if let Self::Live(all) = self {
             let _ = all.clear();
@@ -68,7 +69,7 @@ fn style() -> ProgressStyle {
 }
 
 impl Report {
-    /// Shows what a look found.
+    /// Displays the result of a poll.
     pub(crate) fn step(&self, step: &Step) {
         step.warnings.iter().for_each(|warning| self.warn(warning));
         match (&self.screen, &self.bar) {
@@ -82,7 +83,7 @@ impl Report {
         }
     }
 
-    /// Says what is wrong, whoever watches.
+    /// Prints a warning, even in quiet mode.
     fn warn(&self, warning: &str) {
         match &self.screen {
             Screen::Live(all) => all.suspend(|| print::words(warning)),
@@ -90,14 +91,14 @@ impl Report {
         }
     }
 
-    /// Says that it still goes on, where no live line does.
+    /// Prints that the wait continues, if there is no progress bar.
     pub(crate) fn heartbeat(&self, step: &Step, elapsed: Duration) {
         if matches!(self.screen, Screen::Lines) {
             print::words(&heartbeat(step, elapsed));
         }
     }
 
-    /// The end, which stays on the screen, and what to do next.
+    /// Prints the final message and the optional next step.
     pub(crate) fn done(&self, text: &str, next: Option<&str>) {
         self.close();
         let next = next.map(|next| format!("\n    {}", plain(next))).unwrap_or_default();
@@ -109,7 +110,7 @@ impl Report {
         }
     }
 
-    /// Takes the live line away.
+    /// Removes the progress bar.
     pub(crate) fn close(&self) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
@@ -117,7 +118,7 @@ impl Report {
     }
 }
 
-/// `still at 3/5 after 30 s: web.4 on n2: preparing`.
+/// Formats a heartbeat, such as `still at 3/5 after 30 s: web.4 on n2: preparing`.
 pub(super) fn heartbeat(step: &Step, elapsed: Duration) -> String {
     let now = if step.now.is_empty() { String::new() } else { format!(": {}", step.now) };
     format!("still at {}/{} after {}{now}", step.running, step.goal, took(elapsed))

@@ -1,4 +1,4 @@
-//! The words of progress: one line for a task, and the errors when a service cannot get where it should.
+//! Progress messages: status lines for tasks, and the errors for a service that does not converge.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,10 +10,10 @@ use super::progress::{Goal, Step};
 use crate::render::age::took;
 use crate::render::row::task_error;
 
-/// Most causes that an error lists.
+/// The maximum number of causes listed in an error.
 const CAUSES: usize = 5;
 
-/// `web.3 on n2: running`. States that last a moment only have no line.
+/// Formats a task's status, such as `web.3 on n2: running`. Returns `None` for short-lived states.
 pub(super) fn line(view: &TaskView) -> Option<String> {
     let error = task_error(view).lines().collect::<Vec<_>>().join("; ");
     let state = view.task.status.state;
@@ -30,7 +30,7 @@ pub(super) fn line(view: &TaskView) -> Option<String> {
     }
 }
 
-/// What the live line says beside the count: the first task that is not there yet.
+/// Returns the status for the progress bar: that of the most advanced task that is not serving yet.
 pub(super) fn now(wanted: &[&TaskView], pending: &[String]) -> String {
     let late = wanted.iter().filter(|view| view.task.status.state <= TaskState::Running && !view.task.status.is_serving());
     let late = late.max_by_key(|view| view.task.status.state);
@@ -50,12 +50,12 @@ fn words(view: &TaskView) -> String {
     if status.message.is_empty() { status.state.to_string() } else { format!("{}, {}", status.state, status.message) }
 }
 
-/// `web.3 on n2`.
+/// Formats a task and its node, such as `web.3 on n2`.
 fn place(view: &TaskView) -> String {
     if view.node_hostname.is_empty() { view.name() } else { format!("{} on {}", view.name(), view.node_hostname) }
 }
 
-/// Why tasks wait for a node, each reason once.
+/// Returns the distinct reasons why tasks are not scheduled.
 pub(super) fn pending(wanted: &[&TaskView]) -> Vec<String> {
     let mut reasons: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for view in wanted.iter().filter(|view| view.task.status.state == TaskState::Pending) {
@@ -66,7 +66,8 @@ pub(super) fn pending(wanted: &[&TaskView]) -> Vec<String> {
     reasons.iter().map(|(reason, names)| format!("{}: {reason}", some(names))).collect()
 }
 
-/// How the tasks of this command ended, each way once, with how often, and what the last of them printed.
+/// Describes how this command's tasks ended: each distinct failure with its count and its last
+/// output.
 pub(super) fn ended(tasks: &[TaskView], failures: &BTreeMap<String, Vec<TaskId>>) -> Vec<String> {
     let mut ways: BTreeMap<String, (usize, Option<&str>)> = BTreeMap::new();
     for view in tasks.iter().filter(|view| failures.get(&view.name()).is_some_and(|ended| ended.contains(&view.task.id))) {
@@ -82,12 +83,12 @@ pub(super) fn ended(tasks: &[TaskView], failures: &BTreeMap<String, Vec<TaskId>>
     ways.into_iter().map(text).collect()
 }
 
-/// Lines that a container printed, below what is said of it.
+/// Indents a container's output for display below a message.
 fn quoted(output: &str) -> String {
     output.trim_end().lines().map(|line| format!("\n  | {line}")).collect()
 }
 
-/// `web.3, web.4 and 6 more`.
+/// Lists the first three names and counts the rest.
 fn some(names: &[String]) -> String {
     let shown = names.iter().take(3).cloned().collect::<Vec<_>>().join(", ");
     if names.len() > 3 { format!("{shown} and {} more", names.len() - 3) } else { shown }
@@ -99,54 +100,56 @@ fn causes(failure: Failure, causes: &[String]) -> Failure {
     if more == 0 { failure } else { failure.cause(format!("and {more} more")) }
 }
 
-/// No node can take some tasks.
+/// Returns the error for tasks that cannot be scheduled.
 pub(super) fn unplaceable(name: &str, (running, goal): (u64, u64), reasons: &[String]) -> Failure {
-    let failure = Failure::new("E0302", format!("{name} is at {running}/{goal}: no node can take the other tasks")).exit(Exit::Placement);
+    let failure = Failure::new("E0302", format!("{name} is at {running}/{goal}: the remaining tasks cannot be scheduled on any node")).exit(Exit::Placement);
     causes(failure, reasons)
-        .fix("make room or add a node, or change what the service needs: cluster service update")
-        .note("The change stays: the tasks start as soon as a node can take them.")
+        .fix("free up resources, add a node, or change the service's requirements: cluster service update")
+        .note("The change is still in effect: the tasks will start as soon as they can be scheduled.")
 }
 
-/// The tasks end, and others follow.
+/// Returns the error for tasks that keep failing.
 pub(super) fn failing(name: &str, step: &Step) -> Failure {
-    ending(name, step).note("The change stays, and the managers go on trying.")
+    ending(name, step).note("The change is still in effect, and the managers keep retrying.")
 }
 
-/// The run of a job is over, and not all of its tasks completed.
+/// Returns the error for a job run that ended without completing all its tasks.
 pub(super) fn run_failed(name: &str, step: &Step) -> Failure {
-    ending(name, step).note(format!("The run is over. Run it again: cluster service restart {name}"))
+    ending(name, step).note(format!("The job failed and this run will not be retried. To run it again: cluster service restart {name}"))
 }
 
 fn ending(name: &str, step: &Step) -> Failure {
-    let failure = Failure::new("E0301", format!("{name} {}: its tasks fail", step.at())).exit(Exit::Tasks);
-    causes(failure, &step.ended).fix(look(name, step, "all of them: cluster service ps"))
+    let failure = Failure::new("E0301", format!("{name} {}: its tasks are failing", step.at())).exit(Exit::Tasks);
+    causes(failure, &step.ended).fix(look(name, step, "the tasks: cluster service ps"))
 }
 
-/// Where to look further: at the logs only when there was a container that could write any.
+/// Suggests where to investigate. The logs are mentioned only if a container existed.
 fn look(name: &str, step: &Step, rest: &str) -> String {
     if step.wrote {
-        format!("see what they wrote: cluster service logs {name}     and {rest} {name}")
+        format!("see the logs: cluster service logs {name}     and {rest} {name}")
     } else {
         format!("see {rest} {name}")
     }
 }
 
-/// Whether any of the tasks that ended had a container.
+/// Returns whether any of the ended tasks had a container.
 pub(super) fn wrote(tasks: &[TaskView], failures: &BTreeMap<String, Vec<TaskId>>) -> bool {
     let ended = |view: &&TaskView| failures.get(&view.name()).is_some_and(|ended| ended.contains(&view.task.id));
     tasks.iter().filter(ended).any(|view| view.task.status.container.is_some())
 }
 
-/// The line when an update comes into another state; none for what the count says.
+/// Formats the line for a new update state. Returns `None` for states that the count already
+/// conveys.
 pub(super) fn update(goal: &Goal, update: &UpdateStatus) -> Option<String> {
     match update.state {
-        UpdateState::RollbackStarted => Some(format!("{}: goes back: {}", goal.name, update.message)),
+        UpdateState::RollbackStarted => Some(format!("{}: rolling back: {}", goal.name, update.message)),
         UpdateState::Canary | UpdateState::Paused | UpdateState::RollbackPaused => Some(format!("{}: {}", goal.name, update.message)),
         UpdateState::Updating | UpdateState::Completed | UpdateState::RollbackCompleted => None,
     }
 }
 
-/// The update, or the rollback, stands still: by failures, for want of a node, or by a user.
+/// Returns the error for an update or rollback that was paused by failures, by unschedulable tasks
+/// or by a user.
 pub(super) fn paused(name: &str, update: &UpdateStatus, step: &Step) -> Failure {
     let by_user = update.failed == 0 && step.ended.is_empty() && step.pending.is_empty();
     let exit = match (by_user, step.ended.is_empty() && !step.pending.is_empty()) {
@@ -156,11 +159,11 @@ pub(super) fn paused(name: &str, update: &UpdateStatus, step: &Step) -> Failure 
     };
     let all: Vec<String> = step.ended.iter().chain(&step.pending).cloned().collect();
     let failure = Failure::new("E0306", format!("{name} {}: {}", step.at(), update.message)).exit(exit);
-    let back = if update.state.is_rollback() { String::new() } else { format!("     or go back: cluster service rollback {name}") };
-    causes(failure, &all).fix(format!("go on: cluster rollout resume {name}{back}")).note("The tasks that run go on running.")
+    let back = if update.state.is_rollback() { String::new() } else { format!("     or roll back: cluster service rollback {name}") };
+    causes(failure, &all).fix(format!("continue: cluster rollout resume {name}{back}")).note("Running tasks are not affected.")
 }
 
-/// The change was taken back.
+/// Returns the error for a change that was rolled back.
 pub(super) fn rolled_back(service: &Service, update: &UpdateStatus, step: &Step) -> Failure {
     let name = &service.spec.name;
     let why = service.author.message.as_str();
@@ -169,13 +172,13 @@ pub(super) fn rolled_back(service: &Service, update: &UpdateStatus, step: &Step)
     let now = service.history.last().and_then(|revision| Some((revision.number, revision.restores?)));
     let now = now.map(|(number, restores)| format!(" with the spec of revision {restores}, as revision {number}")).unwrap_or_default();
     causes(failure, &step.ended)
-        .fix(look(name, step, "its revisions: cluster service history"))
+        .fix(look(name, step, "the revisions: cluster service history"))
         .note(format!("{name} is at {}/{}{now}.", step.running, step.goal))
 }
 
-/// It takes longer than the caller waits.
+/// Returns the error for a wait that timed out.
 pub(super) fn timeout(name: &str, (running, goal): (u64, u64), now: &str, elapsed: Duration) -> Failure {
-    let failure = Failure::new("E0303", format!("{name} is at {running}/{goal} after {}", took(elapsed))).exit(Exit::Timeout);
+    let failure = Failure::new("E0303", format!("timed out: {name} is at {running}/{goal} after {}", took(elapsed))).exit(Exit::Timeout);
     let failure = if now.is_empty() { failure } else { failure.cause(now) };
-    failure.fix(format!("look again: cluster service ps {name}     or wait longer: --timeout")).note("The change stays and goes on.")
+    failure.fix(format!("check its progress: cluster service ps {name}     or wait longer with --timeout")).note("Stopped waiting. The change continues in the background.")
 }

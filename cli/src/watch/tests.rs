@@ -1,4 +1,5 @@
-//! A service is followed from look to look: what is said, and how it ends.
+//! Feeds successive polls of a service to the progress tracker, and checks the output and the
+//! outcome.
 
 use std::time::Duration;
 
@@ -48,7 +49,7 @@ fn exit(step: &Step) -> Option<Exit> {
     }
 }
 
-/// What was broken before a change that may mend it.
+/// A change may fix a service that was already failing.
 #[test]
 fn failures_of_the_spec_before_do_not_count() {
     let older = |id| task(id, 1, TaskState::Rejected, None);
@@ -141,10 +142,10 @@ fn tasks_that_fail_again_and_again_end_it() {
       3 s  web.1 on n1: running
       9 s  web.1 on n1: failed: exit code 1
       9 s  web: 0/1 running
-    error[E0301]: web is at 0/1: its tasks fail
+    error[E0301]: web is at 0/1: its tasks are failing
       cause: web.1 on n1: failed: exit code 1 (3 times)
-      fix:   see what they wrote: cluster service logs web     and all of them: cluster service ps web
-      The change stays, and the managers go on trying.
+      fix:   see the logs: cluster service logs web     and the tasks: cluster service ps web
+      The change is still in effect, and the managers keep retrying.
     ");
 }
 
@@ -178,11 +179,11 @@ fn tasks_that_no_node_takes_end_it_after_a_while() {
     insta::assert_snapshot!(follow.said, @"
       0 s  web.2: pending: n1: 800 MiB short; n2: drained
       0 s  web: 1/2 running
-    error[E0302]: web is at 1/2: no node can take the other tasks
+    error[E0302]: web is at 1/2: the remaining tasks cannot be scheduled on any node
       cause: web.2: n1: 800 MiB short
              n2: drained
-      fix:   make room or add a node, or change what the service needs: cluster service update
-      The change stays: the tasks start as soon as a node can take them.
+      fix:   free up resources, add a node, or change the service's requirements: cluster service update
+      The change is still in effect: the tasks will start as soon as they can be scheduled.
     ");
 }
 
@@ -204,10 +205,10 @@ fn the_deadline_tells_the_reason() {
     let late = follow.progress.late(&slow, Duration::from_secs(60));
     assert_eq!(late.exit, Exit::Timeout);
     insta::assert_snapshot!(error(&late, Paint(false)), @"
-    error[E0303]: web is at 0/1 after 1 m 0 s
+    error[E0303]: timed out: web is at 0/1 after 1 m 0 s
       cause: web.1 on n1: preparing
-      fix:   look again: cluster service ps web     or wait longer: --timeout
-      The change stays and goes on.
+      fix:   check its progress: cluster service ps web     or wait longer with --timeout
+      Stopped waiting. The change continues in the background.
     ");
     insta::assert_snapshot!(super::screen::heartbeat(&slow, Duration::from_secs(30)), @"still at 0/1 after 30 s: web.1 on n1: preparing");
 }
@@ -216,7 +217,7 @@ fn the_deadline_tells_the_reason() {
 fn without_a_leader_it_goes_on_and_says_so_once() {
     let mut follow = Follow::new(1, None);
     let failure = cluster_api::ApiError::no_leader("no leader: 1 of 3 managers answers").into();
-    assert_eq!(follow.progress.blind(&failure).lines, ["web: no leader: 1 of 3 managers answers; trying again"]);
+    assert_eq!(follow.progress.blind(&failure).lines, ["web: no leader: 1 of 3 managers answers; retrying"]);
     assert!(follow.progress.blind(&failure).lines.is_empty());
     assert_eq!(follow.look(3, &[task(1, 1, TaskState::Running, None)]).verdict, Verdict::Reached);
 }
@@ -235,7 +236,7 @@ fn a_large_service_has_a_line_for_each_tenth() {
     assert_eq!(follow.said.lines().count(), 11, "{}", follow.said);
 }
 
-/// A service of five whose template changed at version 8.
+/// Returns a service with two replicas whose template changed at version 8.
 fn updated(state: UpdateState, message: &str) -> ServiceView {
     let mut view = service("web", ServiceMode::Replicated { replicas: 2 }, 2);
     let spec = Arc::make_mut(&mut view.service.spec);
@@ -273,7 +274,7 @@ fn an_update_is_over_when_its_status_says_so() {
     let mut progress = Progress::new(goal());
     let both = [of(8, task(1, 1, TaskState::Running, None)), of(8, task(2, 2, TaskState::Running, None))];
     let step = progress.look(&updated(UpdateState::Updating, ""), &both, Duration::ZERO);
-    assert_eq!((step.running, step.verdict), (2, Verdict::Going), "the last tasks are still watched");
+    assert_eq!((step.running, step.verdict), (2, Verdict::Going), "the last tasks are still being monitored");
     let step = progress.look(&updated(UpdateState::Completed, ""), &both, Duration::from_secs(5));
     assert_eq!(step.verdict, Verdict::Reached);
 }
@@ -299,7 +300,7 @@ fn who_was_overtaken_by_another_change_is_told() {
     let mut view = updated(UpdateState::Completed, "update completed");
     view.service.spec_version = Version(9);
     let step = Progress::new(goal()).look(&view, &both, Duration::ZERO);
-    let end = "web is at 2/2 after 3.0 s; another change came after yours: see cluster service history web";
+    let end = "web is at 2/2 after 3.0 s; another change was made after yours: see cluster service history web";
     assert_eq!(super::ok("web", &step, Duration::from_secs(3)), end);
 }
 
@@ -312,7 +313,7 @@ fn logs_are_named_only_when_there_are_any() {
     };
     let mut follow = Follow::new(1, None);
     follow.look(1, &[missing(1), missing(2), missing(3)]);
-    assert!(follow.said.contains("fix:   see all of them: cluster service ps web"), "{}", follow.said);
+    assert!(follow.said.contains("fix:   see the tasks: cluster service ps web"), "{}", follow.said);
 }
 
 #[test]
@@ -330,7 +331,7 @@ fn a_canary_ends_the_waiting_and_says_how_to_go_on() {
     let mut progress = Progress::new(goal());
     let tasks = [of(8, task(1, 1, TaskState::Running, None)), task(2, 2, TaskState::Running, None)];
     let step = progress.look(&updated(UpdateState::Canary, "1 of 2 places are updated: waiting to be promoted"), &tasks, Duration::ZERO);
-    insta::assert_snapshot!(told(&step), @r#"Ended("web has its canaries: 1 of 2 places are updated: waiting to be promoted", Some("go on: cluster rollout promote web     or go back: cluster service rollback web"))"#);
+    insta::assert_snapshot!(told(&step), @r#"Ended("the canaries of web are running: 1 of 2 places are updated: waiting to be promoted", Some("continue: cluster rollout promote web     or roll back: cluster service rollback web"))"#);
 }
 
 #[test]
@@ -342,12 +343,12 @@ fn a_paused_update_tells_what_failed_and_what_it_printed() {
     let step = progress.look(&view, &tasks, Duration::ZERO);
     insta::assert_snapshot!(told(&step), @"
     exit 7
-    error[E0306]: web has 0/2 updated, and 1 old task serves: update paused: web.1 on n1 failed: exit code 1
+    error[E0306]: web has 0/2 updated, with 1 old task still serving: update paused: web.1 on n1 failed: exit code 1
       cause: web.1 on n1: failed: exit code 1
                | reading /etc/app
                | panic: DATABASE_URL is not set
-      fix:   go on: cluster rollout resume web     or go back: cluster service rollback web
-      The tasks that run go on running.
+      fix:   continue: cluster rollout resume web     or roll back: cluster service rollback web
+      Running tasks are not affected.
     ");
 }
 
@@ -358,9 +359,9 @@ fn an_update_that_a_user_paused_is_no_failure_of_its_tasks() {
     let step = progress.look(&updated(UpdateState::Paused, "paused by a user"), &tasks, Duration::ZERO);
     insta::assert_snapshot!(told(&step), @"
     exit 1
-    error[E0306]: web has 1/2 updated, and 1 old task serves: paused by a user
-      fix:   go on: cluster rollout resume web     or go back: cluster service rollback web
-      The tasks that run go on running.
+    error[E0306]: web has 1/2 updated, with 1 old task still serving: paused by a user
+      fix:   continue: cluster rollout resume web     or roll back: cluster service rollback web
+      Running tasks are not affected.
     ");
 }
 
@@ -369,7 +370,7 @@ fn a_change_that_was_rolled_back_says_why_and_where_it_is_now() {
     let mut progress = Progress::new(goal());
     let tasks = [failed(1, 1), of(8, task(3, 1, TaskState::Starting, None)), task(2, 2, TaskState::Running, None)];
     let step = progress.look(&updated(UpdateState::Updating, ""), &tasks, Duration::ZERO);
-    assert_eq!(step.verdict, Verdict::Going, "the update judges its tasks");
+    assert_eq!(step.verdict, Verdict::Going, "the update's failure action decides");
     let mut view = updated(UpdateState::RollbackStarted, "web.1 on n1 failed: exit code 1");
     let revision = |number, restores| Revision {
         number,
@@ -387,7 +388,7 @@ fn a_change_that_was_rolled_back_says_why_and_where_it_is_now() {
     assert_eq!(step.verdict, Verdict::Going);
     insta::assert_snapshot!(step.lines.join("\n"), @"
     web.1 on n1: starting
-    web: goes back: web.1 on n1 failed: exit code 1
+    web: rolling back: web.1 on n1 failed: exit code 1
     web: 1/2 running
     ");
     view.service.update.as_mut().unwrap().state = UpdateState::RollbackCompleted;
@@ -398,7 +399,7 @@ fn a_change_that_was_rolled_back_says_why_and_where_it_is_now() {
       cause: web.1 on n1: failed: exit code 1
                | reading /etc/app
                | panic: DATABASE_URL is not set
-      fix:   see what they wrote: cluster service logs web     and its revisions: cluster service history web
+      fix:   see the logs: cluster service logs web     and the revisions: cluster service history web
       web is at 2/2 with the spec of revision 1, as revision 3.
     ");
     let mut asked = Progress::new(Goal { rollback: true, ..goal() });
@@ -442,13 +443,13 @@ fn a_job_is_waited_for_until_its_run_has_ended() {
     assert_eq!(exit(&progress.look(&with(1, ended), &tasks, Duration::from_secs(2))), Some(Exit::Tasks));
 }
 
-/// The managers say when its last try has failed, a moment after the try.
+/// The managers end the run shortly after its last attempt has failed.
 #[test]
 fn a_job_with_so_many_tries_is_not_given_up_before_the_managers_do() {
     let failed = [1, 2, 3].map(|number| of(8, of_run(1, task(number, 1, TaskState::Failed, None))));
     let at_work = JobStatus { iteration: 1, ..JobStatus::default() };
     let mut view = job(1, at_work.clone());
-    assert_eq!(exit(&Progress::new(goal()).look(&view, &failed, Duration::ZERO)), Some(Exit::Tasks), "it would go on for ever");
+    assert_eq!(exit(&Progress::new(goal()).look(&view, &failed, Duration::ZERO)), Some(Exit::Tasks), "the job would be retried forever");
     Arc::make_mut(&mut view.service.spec).task.restart.max_attempts = 2;
     let mut progress = Progress::new(goal());
     assert_eq!(progress.look(&view, &failed, Duration::ZERO).verdict, Verdict::Going);
@@ -461,7 +462,7 @@ fn a_scheduled_job_is_not_waited_for_but_says_when_it_runs() {
     let mut view = job(1, JobStatus { next: Some(Timestamp(1_764_000_000_000)), ..JobStatus::default() });
     let schedule = Schedule { cron: "0 3 * * *".into(), time_zone: "UTC".into(), overlap: Default::default() };
     Arc::make_mut(&mut view.service.spec).schedule = Some(schedule);
-    insta::assert_snapshot!(told(&Progress::new(goal()).look(&view, &[], Duration::ZERO)), @r#"Ended("web runs next at 2025-11-24T16:00:00Z", Some("run it now: cluster service restart web"))"#);
+    insta::assert_snapshot!(told(&Progress::new(goal()).look(&view, &[], Duration::ZERO)), @r#"Ended("web is next scheduled to run at 2025-11-24T16:00:00Z", Some("run it now: cluster service restart web"))"#);
     assert_eq!(Progress::new(Goal { run: Some(1), ..goal() }).look(&view, &[], Duration::ZERO).verdict, Verdict::Going);
 }
 
@@ -495,9 +496,9 @@ fn a_drain_tells_what_moves_and_what_cannot() {
     insta::assert_snapshot!(late, @"
     error[E0307]: n1 still has 2 tasks after 1 m 0 s
       cause: web.2: cannot move: n2: 1 GiB short
-             web.3: waits for its turn
-      fix:   look again: cluster node drain n1     or end it: cluster node update --availability active n1
-      The drain goes on: new tasks are not placed there.
+             web.3: waiting for its turn
+      fix:   keep waiting: cluster node drain n1     or cancel the drain: cluster node update --availability active n1
+      The drain continues in the background, and no new tasks are scheduled on the node.
     ");
     let step = drain.look(
         &[there(4, 1, TaskState::Running, None), there(6, 2, TaskState::Running, None)],
@@ -506,20 +507,20 @@ fn a_drain_tells_what_moves_and_what_cannot() {
     );
     said.push_str(&step.lines.join("\n"));
     insta::assert_snapshot!(said, @"
-    0 s  web.1: waits for its turn
-    0 s  web.2: waits for its turn
-    0 s  web.3: waits for its turn
+    0 s  web.1: waiting for its turn
+    0 s  web.2: waiting for its turn
+    0 s  web.3: waiting for its turn
     1 s  web.1: -> n2: preparing
-    2 s  web.1: -> n2: stops here
+    2 s  web.1: -> n2: stopping the old task
     3 s  web.2: cannot move: n2: 1 GiB short
     3 s  web.1: moved to n2
     web.2: moved to n2
     web.3: stopped
     ");
-    insta::assert_snapshot!(told(&step), @r#"Ended("n1 is drained after 9.0 s: 3 tasks have left it", Some("let it take tasks again: cluster node update --availability active n1"))"#);
+    insta::assert_snapshot!(told(&step), @r#"Ended("n1 is drained after 9.0 s: 3 tasks have left it", Some("to schedule tasks on it again: cluster node update --availability active n1"))"#);
 }
 
-/// It runs and stays; what its readiness check printed is the cause.
+/// The task keeps running, and the output of its readiness check is reported as the cause.
 #[test]
 fn a_task_that_is_not_ready_is_named_when_the_time_is_over() {
     let mut unready = task(1, 1, TaskState::Running, None);

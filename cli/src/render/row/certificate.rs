@@ -1,4 +1,4 @@
-//! Lines of `certificate ls` and of `certificate issuer ls`.
+//! Rows of `certificate ls` and `certificate issuer ls`.
 
 use cluster_api::pb;
 use cluster_client::{CertificateView, rfc3339};
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::Row;
 use crate::render::age;
 
-/// In one word.
+/// Returns the certificate's state as one word.
 pub(super) fn state(certificate: &Certificate) -> &'static str {
     match (&certificate.issued, &certificate.setback) {
         (Some(issued), _) if issued.until <= age::now() => "ended",
@@ -57,7 +57,7 @@ impl Row for CertificateView {
     }
 
     fn below(&self, _: bool) -> Vec<String> {
-        self.certificate.setback.iter().map(|setback| format!("  {} (next try {})", setback.why, when(setback.retry_at))).collect()
+        self.certificate.setback.iter().map(|setback| format!("  {} (next attempt {})", setback.why, when(setback.retry_at))).collect()
     }
 }
 

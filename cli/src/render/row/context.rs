@@ -1,4 +1,4 @@
-//! Lines of `context ls`.
+//! Rows of `context ls`.
 
 use cluster_client::Failure;
 use serde_json::{Value, json};
@@ -6,17 +6,17 @@ use serde_json::{Value, json};
 use super::Row;
 use crate::contexts::Context;
 
-/// A context in a list. Its token stays where it is: only how far it reaches is shown.
+/// A context in a list. Only the role of its token is shown, never the token itself.
 #[derive(Debug)]
 pub(crate) struct ContextRow {
     pub(crate) name: String,
     pub(crate) context: Result<Context, Failure>,
-    /// Whether commands go there now.
+    /// Whether this is the current context.
     pub(crate) used: bool,
 }
 
 impl ContextRow {
-    /// Where it is, how far its token reaches, and why it cannot be used.
+    /// Returns the host, the token's role, and the error if the context cannot be loaded.
     fn parts(&self) -> [String; 3] {
         match &self.context {
             Ok(Context { host, token }) => {

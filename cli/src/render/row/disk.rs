@@ -1,4 +1,4 @@
-//! Lines of `system df`: one for each kind of thing, or for each thing.
+//! Rows of `system df`: one per category, or one per item.
 
 use cluster_api::pb;
 use cluster_types::ImageRef;
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{Row, short};
 
-/// Things of one kind on a host.
+/// The disk usage of one category on a host.
 #[derive(Debug, Clone)]
 pub(crate) struct PartRow {
     host: String,
@@ -25,7 +25,7 @@ impl PartRow {
         Self { host: host.to_owned(), name, total, active, size, reclaimable: part.reclaimable }
     }
 
-    /// With its share of the whole, where there is one.
+    /// Formats the reclaimable size, with its percentage unless the total is zero.
     fn reclaimable(&self) -> String {
         let bytes = print_bytes(self.reclaimable);
         match self.reclaimable.saturating_mul(100).checked_div(self.size) {
@@ -48,7 +48,7 @@ impl Row for PartRow {
         vec![self.host.clone(), self.name.clone(), total, active, print_bytes(self.size), self.reclaimable()]
     }
 
-    /// Docker's client writes numbers as texts here.
+    /// The Docker client prints these numbers as strings.
     fn json(&self) -> Value {
         json!({
             "Node": self.host,
@@ -61,7 +61,7 @@ impl Row for PartRow {
     }
 }
 
-/// One thing on a host.
+/// The disk usage of one item on a host.
 #[derive(Debug, Clone)]
 pub(crate) struct HoldingRow {
     host: String,
@@ -74,7 +74,7 @@ impl HoldingRow {
         Self { host: host.to_owned(), kind: part.name.clone(), thing: thing.clone() }
     }
 
-    /// Images as people type them.
+    /// Returns the name, with image references in their short form.
     fn name(&self) -> String {
         let familiar = |name: &str| name.parse::<ImageRef>().map_or_else(|_| name.to_owned(), |name| name.familiar());
         match self.kind.as_str() {

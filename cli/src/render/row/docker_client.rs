@@ -1,4 +1,4 @@
-//! Lines of `context docker ls`.
+//! Rows of `context docker ls`.
 
 use cluster_client::rfc3339;
 use cluster_daemon::docker_access::Client;
@@ -17,8 +17,8 @@ impl Row for Client {
 
     fn cells(&self, _: bool) -> Vec<String> {
         let now = age::now();
-        let ends = |end: Timestamp| if end <= now { "ended".to_owned() } else { format!("in {}", age::words(end.since(now))) };
-        let ends = self.expires.map_or_else(|| "when it is revoked".to_owned(), ends);
+        let ends = |end: Timestamp| if end <= now { "expired".to_owned() } else { format!("in {}", age::words(end.since(now))) };
+        let ends = self.expires.map_or_else(|| "when revoked".to_owned(), ends);
         vec![self.name.clone(), self.host.clone(), access(self).to_owned(), age::ago(self.created, now), ends]
     }
 

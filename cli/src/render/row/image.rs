@@ -1,4 +1,4 @@
-//! Lines of `image ls`: one for each name of an image.
+//! Rows of `image ls`: one per image name.
 
 use cluster_api::pb;
 use cluster_client::rfc3339;
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::Row;
 use crate::render::age;
 
-/// Docker's word for a name that is missing.
+/// Docker's placeholder for a missing repository or tag.
 const NONE: &str = "<none>";
 
 /// An image under one of its names.
@@ -21,28 +21,29 @@ pub(crate) struct ImageRow {
     id: String,
     created: Timestamp,
     size: u64,
-    /// The hosts that keep it for the cluster.
+    /// The hosts that store the image for the cluster.
     hosts: Vec<String>,
     services: Vec<String>,
     now: Timestamp,
 }
 
 impl ImageRow {
-    /// The lines of some images, by name.
+    /// Returns the rows for `images`, sorted by name.
     pub(crate) fn rows(images: Vec<pb::Image>, now: Timestamp) -> Vec<Self> {
         let mut rows: Vec<Self> = images.iter().flat_map(|image| Self::of(image, now)).collect();
         rows.sort_by(|a, b| (&a.repository, &a.tag, &a.id).cmp(&(&b.repository, &b.tag, &b.id)));
         rows
     }
 
-    /// The lines of the images of this host and of those that the cluster keeps, by name. What is both is one line.
+    /// Returns the rows for local and cluster images, sorted by name. An image that is both gets a
+    /// single row.
     pub(crate) fn merged(images: Vec<pb::Image>, kept: Vec<pb::KeptImage>, now: Timestamp) -> Vec<Self> {
         let mut rows = Self::rows(images, now);
         for kept in kept {
             let name = if kept.loose { format!("localhost:{REGISTRY_PORT}/{}", kept.name) } else { kept.name.clone() };
             let (repository, tag) = split(&name);
             let (hosts, services) = (kept.nodes, kept.services);
-            // What a service brought here has no tag: its digest says which it is.
+            // An image pulled for a service has no local tag, so it is identified by its digest.
             let is_it = |row: &mut Self| {
                 row.digest == kept.digest
                     && (row.name() == name || row.name() == kept.name || (row.tag == NONE && row.repository == repository))
@@ -74,13 +75,13 @@ impl ImageRow {
         image.names.iter().map(|name| row(split(name))).collect()
     }
 
-    /// `web:1.9`, as messages name it.
+    /// Returns the name used in messages, such as `web:1.9`.
     pub(crate) fn name(&self) -> String {
         format!("{}:{}", self.repository, self.tag)
     }
 }
 
-/// Repository and tag of a name, short as users type it.
+/// Splits an image name into its short repository name and its tag.
 fn split(name: &str) -> (String, String) {
     let familiar = name.parse::<ImageRef>().map_or_else(|_| name.to_owned(), |name| name.familiar());
     let named = familiar.split('@').next().unwrap_or(&familiar);

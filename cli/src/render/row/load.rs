@@ -1,4 +1,4 @@
-//! Lines of `top` and `stats`: what something uses, with its limits and what is reserved for it.
+//! Rows of `top` and `stats`: resource usage, limits and reservations.
 
 use cluster_api::pb;
 use cluster_client::{Load, TaskLoad};
@@ -12,15 +12,15 @@ use super::{Row, short};
 pub(crate) struct LoadRow {
     pub(crate) id: String,
     pub(crate) name: String,
-    /// Of a task.
+    /// The hostname of the node, if the row is a task.
     pub(crate) node: String,
-    /// How many tasks it stands for; of a task none.
+    /// The number of tasks that the row sums up, or `None` if the row is a task.
     pub(crate) tasks: Option<u64>,
     pub(crate) load: Load,
-    /// What it can use at most; zero is no limit.
+    /// The resource limits. Zero means unlimited.
     pub(crate) limits: pb::Limits,
     pub(crate) reserved: pb::Reservation,
-    /// Bytes in use of a node's disk, and its size.
+    /// The used and total bytes of a node's disk.
     pub(crate) disk: Option<(u64, u64)>,
 }
 
@@ -63,7 +63,7 @@ impl Row for LoadRow {
         ]
     }
 
-    /// Numbers for programs: processors, bytes, and bytes a second.
+    /// Returns raw numbers: CPUs, bytes, and bytes per second.
     fn json(&self) -> Value {
         let Self { load, limits, reserved, .. } = self;
         json!({
@@ -88,12 +88,12 @@ impl Row for LoadRow {
     }
 }
 
-/// A container in `stats`, as docker has it.
+/// A container in `stats`, with Docker's columns.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct StatsRow(pub(crate) TaskLoad);
 
 impl StatsRow {
-    /// Docker's texts.
+    /// Formats the statistics as Docker does.
     fn texts(&self) -> [String; 6] {
         let TaskLoad { usage, node_memory, load, .. } = &self.0;
         let limit = usage.limits.map(|limits| limits.memory).filter(|limit| *limit > 0).unwrap_or(*node_memory);
@@ -139,12 +139,12 @@ impl Row for StatsRow {
     }
 }
 
-/// `0.50 / 2`, or only what is used where there is no limit.
+/// Formats usage and limit as `0.50 / 2`, or only the usage if there is no limit.
 fn of(used: String, limit: String) -> String {
     if limit.is_empty() { used } else { format!("{used} / {limit}") }
 }
 
-/// Nothing for none.
+/// Formats a CPU count, or an empty string for zero.
 fn cpus(nano_cpus: u64) -> String {
     if nano_cpus == 0 { String::new() } else { format!("{}", nano_cpus as f64 / 1e9) }
 }
@@ -157,12 +157,12 @@ fn rate(rate: Option<f64>) -> String {
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
-        reason = "a rate is not negative, and people need no parts of a byte"
+        reason = "a rate is never negative, and fractions of a byte are not displayed"
     )]
     rate.map_or_else(unknown, |rate| print_bytes(rate as u64))
 }
 
-/// What one reading alone does not say.
+/// Returns the placeholder for a rate that needs a second sample.
 fn unknown() -> String {
     "--".to_owned()
 }

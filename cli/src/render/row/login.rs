@@ -1,4 +1,4 @@
-//! Lines of `registry ls`.
+//! Rows of `registry ls`.
 
 use cluster_client::rfc3339;
 use cluster_types::Named;
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::Row;
 use crate::render::age;
 
-/// A login to a registry outside.
+/// The credentials for an external registry.
 pub(crate) struct LoginRow(pub(crate) Named);
 
 impl LoginRow {

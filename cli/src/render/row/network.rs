@@ -1,4 +1,4 @@
-//! Lines of `network ls`.
+//! Rows of `network ls`.
 
 use cluster_client::{NETWORK_DRIVER as DRIVER, NETWORK_SCOPE as SCOPE, NetworkView, rfc3339};
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ impl Row for NetworkView {
         vec![short(&self.id(), no_trunc), self.name().to_owned(), DRIVER.to_owned(), SCOPE.to_owned(), self.network.subnet.to_string()]
     }
 
-    /// Docker's client writes truth values and labels as texts here.
+    /// The Docker client prints booleans and labels as strings.
     fn json(&self) -> Value {
         let spec = &self.network.spec;
         json!({

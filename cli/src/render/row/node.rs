@@ -1,4 +1,4 @@
-//! Lines of `node ls`.
+//! Rows of `node ls`.
 
 use cluster_client::NodeView;
 use cluster_types::{Availability, GenericPool, GenericPools, NodeState};
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{Row, capital, short};
 
-/// The word for a node's state.
+/// Returns the display name of a node state.
 pub(crate) fn state(state: NodeState) -> &'static str {
     match state {
         NodeState::Unknown => "unknown",
@@ -16,7 +16,7 @@ pub(crate) fn state(state: NodeState) -> &'static str {
     }
 }
 
-/// The word for a node's availability.
+/// Returns the display name of a node availability.
 pub(crate) fn availability(availability: Availability) -> &'static str {
     match availability {
         Availability::Active => "active",
@@ -25,7 +25,7 @@ pub(crate) fn availability(availability: Availability) -> &'static str {
     }
 }
 
-/// `gpu=2,ssd=1`: how much of each kind it has.
+/// Formats a node's generic resources, such as `gpu=2,ssd=1`.
 fn generic(pools: &GenericPools) -> String {
     let count = |pool: &GenericPool| match pool {
         GenericPool::Count(count) => *count,

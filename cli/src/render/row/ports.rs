@@ -1,12 +1,13 @@
-//! Published ports in a cell of a table, as docker prints them.
+//! Formats published ports for a table cell, as Docker does.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use cluster_types::PublishedPort;
 
-/// `*:8080->80/tcp,*:9000-9004->90-94/udp`: ports in a row are folded. Without a published port yet, `80/tcp`. What is open at one address of
-/// its host has that in the place of the star.
+/// Formats ports as `*:8080->80/tcp,*:9000-9004->90-94/udp`, merging consecutive ports into ranges.
+/// A port that is not allocated yet is shown as `80/tcp`. A port bound to one host address shows
+/// that address instead of `*`.
 pub(crate) fn ports(ports: &[PublishedPort]) -> String {
     let parts = |port: &PublishedPort| (port.address, port.protocol.word(), port.published, port.target);
     let sorted: BTreeSet<_> = ports.iter().map(parts).collect();
@@ -20,13 +21,13 @@ pub(crate) fn ports(ports: &[PublishedPort]) -> String {
     runs.iter().map(Run::text).collect::<Vec<_>>().join(",")
 }
 
-/// Ports whose numbers follow each other, outside and inside.
+/// A range of ports whose published and target numbers are both consecutive.
 struct Run {
     address: Option<Ipv4Addr>,
     protocol: &'static str,
     published: u16,
     target: u16,
-    /// How many follow the first.
+    /// The number of ports after the first.
     more: u16,
 }
 

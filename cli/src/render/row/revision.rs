@@ -1,4 +1,4 @@
-//! Lines of `service history`.
+//! Rows of `service history`.
 
 use cluster_client::{ServiceView, rfc3339, scaling};
 use cluster_types::{Revision, Scaling, Timestamp};
@@ -17,7 +17,7 @@ pub(crate) struct RevisionRow {
 }
 
 impl RevisionRow {
-    /// The lines of a service's history, the newest first.
+    /// Returns the rows of a service's history, newest first.
     pub(crate) fn rows(view: &ServiceView, now: Timestamp) -> Vec<Self> {
         let row = |revision: &Revision| Self {
             revision: revision.clone(),
@@ -65,7 +65,8 @@ impl Row for RevisionRow {
     }
 }
 
-/// A pinned image with the beginning of its digest: revisions of one tag differ in that alone.
+/// Shortens the digest of a pinned image. It is not dropped, because revisions of the same tag
+/// differ only by digest.
 pub(crate) fn short_pin(image: &str) -> String {
     match image.split_once("@sha256:") {
         Some((name, digest)) => format!("{name}@{}", digest.get(..12).unwrap_or(digest)),
@@ -73,7 +74,7 @@ pub(crate) fn short_pin(image: &str) -> String {
     }
 }
 
-/// `scaled to 5 by operator, 2 minutes ago: why`.
+/// Formats a scaling change, such as `scaled to 5 by operator, 2 minutes ago: MESSAGE`.
 pub(crate) fn scaled(scaling: &Scaling, now: Timestamp) -> String {
     let Scaling { tasks, at, author } = scaling;
     let why =

@@ -1,4 +1,4 @@
-//! Lines of `route ls` and of `top routes`.
+//! Rows of `route ls` and `top routes`.
 
 use cluster_client::{CertificateView, Picture, RouteKey, RouteLoad, ServiceView};
 use cluster_types::route::{Answers, covers};
@@ -45,7 +45,7 @@ impl Row for RouteRow<'_> {
 
     fn cells(&self, _: bool) -> Vec<String> {
         let issued = self.certificate.and_then(|certificate| certificate.issued.as_ref()).filter(|_| self.state() == "valid");
-        let certificate = issued.map_or_else(|| self.state().to_owned(), |issued| format!("ends {}", when(issued.until)));
+        let certificate = issued.map_or_else(|| self.state().to_owned(), |issued| format!("expires {}", when(issued.until)));
         let [port, requests, errors] =
             [self.route.port.into(), self.answers.count(), self.answers.errors()].map(|number| number.to_string());
         vec![self.id(), self.service.name().to_owned(), port, self.replicas(), certificate, requests, errors]

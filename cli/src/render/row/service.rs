@@ -1,4 +1,4 @@
-//! Lines of `service ls`.
+//! Rows of `service ls`.
 
 use cluster_client::ServiceView;
 use cluster_types::image::without_pin;
@@ -11,12 +11,12 @@ use super::{Row, ports, short};
 #[derive(Debug, Clone)]
 pub(crate) struct ServiceRow(pub(crate) ServiceView);
 
-/// The line about something that is not as the spec of a service wants it.
+/// Formats a warning about a service as one line.
 pub(crate) fn warning(name: &str, trouble: &str) -> String {
     format!("warning: {name}: {}", trouble.lines().collect::<Vec<_>>().join("; "))
 }
 
-/// One word for how a service is, and for an update that goes on how far it is.
+/// Returns the service's state, including the progress of a running update.
 pub(crate) fn state(view: &ServiceView) -> String {
     let places = view.service.update.as_ref().map(|update| update.places).filter(|places| *places > 0);
     let all = places.unwrap_or_else(|| view.goal());
@@ -49,7 +49,7 @@ fn job(view: &ServiceView) -> &'static str {
 }
 
 impl ServiceRow {
-    /// As docker: of a job also how many completed.
+    /// Formats the replica count as Docker does, including the completions of a job.
     fn replicas(&self) -> String {
         let running = self.0.running;
         let (completed, wanted) = self.0.completions;

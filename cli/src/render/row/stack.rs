@@ -1,14 +1,13 @@
-//! Lines of `stack ls`.
+//! Rows of `stack ls`.
 
 use serde_json::{Value, json};
 
 use super::Row;
 
-/// A stack.
+/// A stack in a list.
 pub(crate) struct StackRow {
-    /// Its name.
     pub(crate) name: String,
-    /// How many services it has.
+    /// The number of services.
     pub(crate) services: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Lines of `image history`: one for each step.
+//! Rows of `image history`: one per build step.
 
 use cluster_types::Timestamp;
 use cluster_types::bytes::print_bytes;
@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use super::Row;
 use crate::render::age;
 
-/// One thing that was done to make an image.
+/// One step in an image's history.
 #[derive(Debug, Clone)]
 pub(crate) struct StepRow {
-    /// The image that it ended with, if that is known.
+    /// The ID of the resulting image, if known.
     pub(crate) image: String,
     created: String,
     what: String,
@@ -20,7 +20,7 @@ pub(crate) struct StepRow {
 }
 
 impl StepRow {
-    /// From the history in an image's configuration.
+    /// Creates a row from an entry of the `history` array in an image config.
     pub(crate) fn new(step: &Value, size: u64, now: Timestamp) -> Self {
         let text = |name: &str| step[name].as_str().unwrap_or_default().to_owned();
         let (created, what, comment) = (text("created"), text("created_by"), text("comment"));

@@ -1,4 +1,4 @@
-//! Lines of `service ps` and `node ps`: the newest task of each slot, its history below it.
+//! Rows of `service ps` and `node ps`: the newest task of each slot, followed by its history.
 
 use std::cmp::Reverse;
 
@@ -14,13 +14,13 @@ use crate::render::age;
 #[derive(Debug, Clone)]
 pub(crate) struct TaskRow {
     view: TaskView,
-    /// Whether a newer task of the same slot stands above it.
+    /// Whether a newer task of the same slot is listed above this one.
     old: bool,
     now: Timestamp,
 }
 
 impl TaskRow {
-    /// The lines of some tasks, by service and slot, newest first.
+    /// Returns the rows for `views`, sorted by service and slot, newest first.
     pub(crate) fn rows(mut views: Vec<TaskView>, now: Timestamp) -> Vec<Self> {
         views.sort_by_cached_key(|view| (place(view), Reverse((view.task.meta.created, view.task.id))));
         let mut rows: Vec<Self> = Vec::with_capacity(views.len());
@@ -31,7 +31,7 @@ impl TaskRow {
         rows
     }
 
-    /// The task's state and since when.
+    /// Formats the task's current state and its age.
     fn current(&self) -> String {
         let status = &self.view.task.status;
         let health = self.health().map(|word| format!(" ({word})")).unwrap_or_default();
@@ -39,7 +39,7 @@ impl TaskRow {
         format!("{}{health}", state.trim_end())
     }
 
-    /// As `docker ps` has it, while the container is up.
+    /// Returns the health status as `docker ps` shows it, while the container is running.
     fn health(&self) -> Option<&'static str> {
         let status = &self.view.task.status;
         let up = matches!(status.state, TaskState::Starting | TaskState::Running);
@@ -57,13 +57,13 @@ impl TaskRow {
     }
 }
 
-/// Tasks of one place come one after the other: a slot, or a node for a global service.
+/// Returns the key that groups tasks: the slot, or the node for a global service.
 fn place(view: &TaskView) -> (String, u64, String) {
     let node = if view.task.slot == 0 { view.task.node.map(|node| node.to_string()).unwrap_or_default() } else { String::new() };
     (view.service_name.clone(), view.task.slot, node)
 }
 
-/// Why a task is not where it should be: its error, or how its container ended.
+/// Returns a task's error, or else describes the abnormal exit of its container.
 pub(crate) fn error(view: &TaskView) -> String {
     let status = &view.task.status;
     let container = status.container.as_ref();
@@ -98,7 +98,8 @@ impl Row for TaskRow {
         ]
     }
 
-    /// What it printed before it failed: of the newest task of a place, and of all with whole texts.
+    /// Returns the task's last output before it failed. Older tasks of a slot show it only with
+    /// `--no-trunc`.
     fn below(&self, no_trunc: bool) -> Vec<String> {
         let status = &self.view.task.status;
         let shown = no_trunc || !self.old;

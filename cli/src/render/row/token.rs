@@ -1,4 +1,4 @@
-//! Lines of `token ls`.
+//! Rows of `token ls`.
 
 use cluster_client::{TokenView, rfc3339};
 use cluster_types::Timestamp;
@@ -16,8 +16,8 @@ impl Row for TokenView {
 
     fn cells(&self, no_trunc: bool) -> Vec<String> {
         let now = age::now();
-        let ends = |end: Timestamp| if end <= now { "ended".to_owned() } else { format!("in {}", age::words(end.since(now))) };
-        let ends = self.permit.expires.map_or_else(|| "when it is removed".to_owned(), ends);
+        let ends = |end: Timestamp| if end <= now { "expired".to_owned() } else { format!("in {}", age::words(end.since(now))) };
+        let ends = self.permit.expires.map_or_else(|| "when removed".to_owned(), ends);
         let created = age::ago(self.named.meta.created, now);
         vec![short(&self.id(), no_trunc), self.name().to_owned(), self.permit.access.to_string(), created, ends]
     }

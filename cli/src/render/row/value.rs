@@ -1,4 +1,4 @@
-//! Lines of `secret ls` and `config ls`.
+//! Rows of `secret ls` and `config ls`.
 
 use cluster_client::{Noun as _, ValueNoun, ValueView, rfc3339};
 use cluster_types::bytes::print_bytes;

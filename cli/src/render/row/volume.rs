@@ -1,4 +1,4 @@
-//! Lines of `volume ls`.
+//! Rows of `volume ls`.
 
 use cluster_client::{VolumeView, rfc3339};
 use cluster_types::bytes::print_bytes;
@@ -10,7 +10,7 @@ impl Row for VolumeView {
     const HEADINGS: &'static [&'static str] = &["VOLUME NAME", "NODE", "SIZE", "USED BY"];
     const ELASTIC: &'static str = "USED BY";
 
-    /// Docker's volumes have a name alone.
+    /// Returns the name, because Docker identifies volumes by name only.
     fn id(&self) -> String {
         self.reference()
     }
@@ -27,7 +27,7 @@ impl Row for VolumeView {
         vec![self.named.name.clone(), place, size.unwrap_or_default(), users.join(", ")]
     }
 
-    /// Docker's client writes labels as a text here.
+    /// The Docker client prints labels as one string.
     fn json(&self) -> Value {
         json!({
             "ID": self.named.id.to_string(),

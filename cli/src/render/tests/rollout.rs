@@ -1,4 +1,4 @@
-//! Snapshots of what updates, jobs, health and placement look like.
+//! Snapshot tests of the output for updates, jobs, health and placement.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::render::row::{RevisionRow, Row, ServiceRow, TaskRow};
 use crate::render::template::Shape;
 use crate::render::{pretty, preview, why};
 
-/// A service with an update, a history and everything that a spec may say of health and placement.
+/// Returns a service with an update, a history, and health and placement settings.
 fn rich(update: UpdateState) -> ServiceView {
     let mut view = service("web", ServiceMode::Replicated { replicas: 5 }, 5);
     let spec = Arc::make_mut(&mut view.service.spec);
@@ -76,7 +76,7 @@ fn a_service_has_a_word_for_how_its_update_is() {
     assert_eq!(words, ["updating 2/5", "canary", "paused", "ok", "rolling back 2/5", "rollback paused", "rolled back"]);
 }
 
-/// How many run and have completed of a job of ten, and its state, in the list of services.
+/// Returns the replicas and state columns of `service ls` for a job that needs ten completions.
 fn job_row(ended: Option<Timestamp>, completed: u64, running: u64) -> [String; 2] {
     let mut view = service("web", ServiceMode::ReplicatedJob { max_concurrent: 3, total: 10 }, running);
     view.service.job = Some(JobStatus { iteration: 4, ended, ..JobStatus::default() });
@@ -134,23 +134,23 @@ fn a_service_in_lines_for_people() {
     image        shop/web:1.9
     health       curl -f localhost, retries 5
     readiness    /ready, every 3.0 s
-    reaches      the bind mount of /data
+    host access  the bind mount of /data
     placement    only node.role == worker
                  only linux/amd64
                  spread over node.labels.zone
-                 rather service != db:50
+                 prefer service != db:50
                  ranking: binpack
-                 on a lost node: replace=5m
+                 on node loss: replace=5m
     reserves     0.5 CPUs, 64 MiB
     generic      gpu=2
     ports        *:30000->80/tcp
     updates      1 at a time, stop-first, monitor 5.0 s, on failures above 0.25: roll back
     rollbacks    1 at a time, stop-first, monitor 5.0 s, on failures above 0: pause
-    update       paused, began about a minute ago
+    update       paused, started about a minute ago
                  web.1 on n1 failed: exit code 1
-                 2 of 5 places failed
+                 2 of 5 replicas failed
     next         cluster rollout resume web     or: cluster service rollback web
-    history      3, repeats 1, about a minute ago, by rollout: web.1 on n1 failed: exit code 1
+    history      3, restores 1, about a minute ago, by rollout: web.1 on n1 failed: exit code 1
                  2, 10 minutes ago, by operator: newer libraries
                  1, 2 hours ago, by operator
     ");
@@ -160,8 +160,8 @@ fn a_service_in_lines_for_people() {
     mode         replicated, 5/5 running
     update       rollback completed, 30 seconds ago
                  web.1 on n1 failed: exit code 1
-                 2 of 5 places failed
-    history      3, repeats 1, about a minute ago, by rollout: web.1 on n1 failed: exit code 1
+                 2 of 5 replicas failed
+    history      3, restores 1, about a minute ago, by rollout: web.1 on n1 failed: exit code 1
                  2, 10 minutes ago, by operator: newer libraries
                  1, 2 hours ago, by operator
     ");
@@ -196,11 +196,11 @@ fn a_job_in_lines_for_people() {
     mode         replicated-job, 0/2 completed, 0 of at most 1 running
     schedule     0 3 * * * (Europe/Zurich), overlap: forbid
     next run     2025-11-24T18:01:40Z, in 2 hours
-    runs         2: began 10 minutes ago, ended after 1 m 40 s
-                 -: began 3 hours ago, left out, 1/2 completed
-                 1: began 3 hours ago, failed, 1/2 completed
+    runs         2: started 10 minutes ago, ended after 1 m 40 s
+                 -: started 3 hours ago, left out, 1/2 completed
+                 1: started 3 hours ago, failed, 1/2 completed
     image        shop/web:1.9
-    reaches      the bind mount of /data
+    host access  the bind mount of /data
     ports        *:30000->80/tcp
     update       none yet
     ");
@@ -269,13 +269,13 @@ fn why_a_task_has_no_node_is_a_table_of_verdicts() {
         ..Default::default()
     };
     insta::assert_snapshot!(why::text(&explained), @"
-    web.7 has no node: 0 of 2 fit
+    web.7 is not assigned to a node yet; it could run on 0 of 2 nodes
 
     NODE   RANK   VERDICT
     n2     -      800 MiB of memory short
     n3     -      is drained
 
-    Any one of these would make it fit:
+    Any one of these commands would make it schedulable:
       cluster node update --availability active n3
       cluster service update --reserve-memory 1g web
     ");
@@ -286,7 +286,7 @@ fn why_a_task_has_no_node_is_a_table_of_verdicts() {
         ..explained
     };
     insta::assert_snapshot!(why::text(&more), @"
-    web: for one more task 1 of 2 nodes fit
+    web: another task could run on 1 of 2 nodes
 
     NODE   RANK   VERDICT
     n1     1      fits
@@ -323,16 +323,16 @@ fn a_preview_tells_fields_and_places() {
     NODE   STARTS   STOPS
     n1     2        1
 
-    1 task stays as they are
+    1 task stays unchanged
     2 tasks would wait: n1: 800 MiB short; n2: is drained
-    the update would wait to be promoted after its canaries
-    apply exactly this: --check-version 42
+    the update would start its canaries, then wait to be promoted
+    to apply exactly this change, add: --check-version 42
     ");
     insta::assert_snapshot!(preview::object("web", &previewed).to_string(), @r#"{"Fields":[{"After":"shop/web:1.9","Before":"shop/web:1.8","Field":"task.container.image"},{"After":"B=2","Before":null,"Field":"task.container.env[1]"}],"Kept":1,"Never":"","Nodes":[{"Hostname":"n1","ID":"","Starts":2,"Stops":1}],"Service":"web","Settles":true,"Update":"canary","Version":42,"Waiting":[{"Reason":"n1: 800 MiB short\nn2: is drained","Tasks":2}]}"#);
     let new = pb::PreviewServiceResponse { settles: true, never: "no node has a gpu".into(), ..Default::default() };
     insta::assert_snapshot!(preview::text("web", &new), @"
     web would be created
-    0 tasks stay as they are
+    0 tasks stay unchanged
     ");
     insta::assert_snapshot!(preview::object("web", &new).to_string(), @r#"{"Fields":[],"Kept":0,"Never":"no node has a gpu","Nodes":[],"Service":"web","Settles":true,"Update":null,"Version":null,"Waiting":[]}"#);
 }
