@@ -1,4 +1,5 @@
-//! Puts the files of a project together into one tree: each is read, completed by what it extends and includes, and merged over those before.
+//! Combines the files of a project into one tree. Each file is read, its `extends` and `include`
+//! entries are resolved, and it is merged over the earlier files.
 
 mod extends;
 mod include;
@@ -18,30 +19,30 @@ use crate::report::Report;
 use crate::shape::{PROJECT, Shape};
 use crate::yaml;
 
-/// The most files that one project may have.
+/// The maximum number of files in a project.
 const MOST_FILES: usize = 1_000;
 
-/// A whole file.
+/// The schema of a whole file.
 pub(crate) const FILE: Shape = Shape::Object(&PROJECT);
 
-/// Reads the files of one project.
+/// Reads and combines the files of one project.
 pub(crate) struct Assembly<'a> {
     pub(crate) disk: &'a Disk<'a>,
     pub(crate) report: &'a mut Report,
-    /// The documents of each file that was read.
+    /// The parsed documents of each file read so far.
     documents: BTreeMap<String, Arc<Vec<Node>>>,
-    /// How many files were asked for.
+    /// The number of times that a file was opened.
     files: usize,
 }
 
-/// What surrounds some files that make one model: a project's, or those that it includes.
+/// The context for loading a set of files: the project's own, or those of an `include`.
 #[derive(Clone)]
 pub(crate) struct Scope {
     pub(crate) base: Base,
     pub(crate) variables: Names,
-    /// Where these files are asked for, when a file does it.
+    /// The location that refers to these files, if another file does.
     pub(crate) asked: Option<Place>,
-    /// The files that led here, for circles.
+    /// The chain of files that included these, for cycle detection.
     pub(crate) chain: Vec<String>,
 }
 
@@ -50,7 +51,7 @@ impl<'a> Assembly<'a> {
         Self { disk, report, documents: BTreeMap::new(), files: 0 }
     }
 
-    /// The tree of some files, of which later ones count more.
+    /// Loads `files` into one tree. Later files override earlier ones.
     pub(crate) fn model(&mut self, files: &[String], scope: &Scope) -> Option<Node> {
         let mut model: Option<Node> = None;
         for file in files {
@@ -69,7 +70,7 @@ impl<'a> Assembly<'a> {
         Some(model)
     }
 
-    /// The documents of a file, parsed once.
+    /// Returns the documents of a file, parsing it only once.
     pub(crate) fn open(&mut self, path: &str, asked: Option<&Place>) -> Option<Arc<Vec<Node>>> {
         self.files += 1;
         if self.files > MOST_FILES {
@@ -92,7 +93,7 @@ impl<'a> Assembly<'a> {
         let mut read = self.reader(scope).read(document, &FILE, "");
         if let Value::Map(map) = &mut read.value {
             if let Some(version) = map.remove("version") {
-                self.report.warning(Problem::new("\"version\" has no effect").at(version.key));
+                self.report.warning(Problem::new("\"version\" is obsolete and is ignored").at(version.key));
             }
             self.extend(map, file, scope);
             self.include(map, file, scope);
@@ -105,7 +106,8 @@ impl<'a> Assembly<'a> {
     }
 }
 
-/// Gives variables without a value the one that they have here, and secrets and configs the text of their variable.
+/// Fills in environment variables that have no value, and the content of secrets and configs that
+/// come from a variable.
 fn resolve(model: &mut Node, variables: &Names) {
     for service in model.entry("services").into_iter().flat_map(Map::values_mut) {
         for (name, variable) in service.entry("environment").into_iter().flatten().filter(|(_, variable)| variable.value == Value::Null) {

@@ -1,4 +1,5 @@
-//! What must agree within a project: names that exist, keys that exclude each other, numbers that are said twice.
+//! Consistency checks of a project: undefined references, mutually exclusive keys, and conflicting
+//! values.
 
 mod cycle;
 mod service;
@@ -8,7 +9,7 @@ use crate::places::Places;
 use crate::problem::Problem;
 use crate::report::Report;
 
-/// Checks the services that are on, and what all services share.
+/// Checks the enabled services and the top-level resources.
 pub(crate) fn check(project: &Project, places: &Places, report: &mut Report) {
     let mut checker = Checker { project, places, report };
     for (name, service) in &project.services {
@@ -35,12 +36,13 @@ impl Checker<'_> {
         for (name, service) in self.project.services.iter().filter(|(_, service)| !service.container_name.is_empty()) {
             if let Some(other) = known.insert(service.container_name.clone(), name.clone()) {
                 let path = format!("services.{name}.container_name");
-                self.wrong(&path, format!("services.{other} has the container name \"{}\" too", service.container_name), None);
+                self.wrong(&path, format!("the container name \"{}\" is already used by services.{other}", service.container_name), None);
             }
         }
     }
 
-    /// Secrets and configs have exactly one source; a volume that is there already takes no options.
+    /// Checks that secrets and configs have exactly one source, and that external volumes have no
+    /// options.
     fn shared(&mut self) {
         for (name, secret) in &self.project.secrets {
             let sources = [("file", !secret.file.is_empty()), ("environment", !secret.environment.is_empty())];
@@ -59,7 +61,7 @@ impl Checker<'_> {
                 ("labels", !volume.labels.is_empty()),
             ] {
                 if used {
-                    self.wrong(&format!("{path}.{key}"), format!("{path} is external, so \"{key}\" has no effect"), None);
+                    self.wrong(&format!("{path}.{key}"), format!("{path} is external, so it cannot set \"{key}\""), None);
                 }
             }
         }
@@ -69,10 +71,10 @@ impl Checker<'_> {
         let all = sources.iter().map(|(key, _)| *key).collect::<Vec<_>>().join(", ");
         match sources.iter().filter(|(_, used)| *used).count() {
             0 if !elsewhere && !self.report.has(path) => {
-                self.wrong(path, format!("{path} has no source"), format!("one of {all}, or external: true"))
+                self.wrong(path, format!("{path} has no source"), format!("set one of {all}, or external: true"))
             }
             0 | 1 => {}
-            _ => self.wrong(path, format!("{path} has several sources"), format!("only one of {all}")),
+            _ => self.wrong(path, format!("{path} has more than one source"), format!("set only one of {all}")),
         }
     }
 }

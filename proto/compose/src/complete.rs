@@ -1,11 +1,12 @@
-//! What a project means without saying it: names, the default network, dependencies that follow from other keys, the usual places of files.
+//! Adds a project's implicit values: resource names, the default network, dependencies implied by
+//! other keys, and default file paths.
 
 use std::collections::BTreeMap;
 
 use crate::model::{Config, Dependency, Names, Network, Project, Secret, Service, Volume};
 use crate::places::Places;
 
-/// Completes a project that has its name.
+/// Applies the defaults. The project's name must already be set.
 pub(crate) fn complete(project: &mut Project, variables: &Names, places: &mut Places) {
     for (name, service) in &mut project.services {
         for (key, other, restart) in implied(service) {
@@ -52,7 +53,8 @@ fn complete_service(service: &mut Service, variables: &Names) {
     }
 }
 
-/// The services that a service needs because of other keys: the key, the service, and whether this one starts again with it.
+/// Returns the dependencies implied by other keys: the key, the service depended on, and the
+/// dependency's `restart` flag.
 fn implied(service: &Service) -> Vec<(&'static str, String, bool)> {
     let first = |text: &String| text.split(':').next().unwrap_or_default().to_owned();
     let links = service.links.iter().map(|link| ("links", first(link), true));
@@ -69,7 +71,7 @@ fn implied(service: &Service) -> Vec<(&'static str, String, bool)> {
     links.chain(shared).chain(volumes).collect()
 }
 
-/// What a project has a name for, outside of itself.
+/// A resource that also has a name outside the project.
 trait Named {
     fn name(&mut self) -> &mut String;
     fn external(&self) -> bool;

@@ -1,4 +1,5 @@
-//! The grammar of `.env` and `env_file`: `NAME=value` with quotes, comments and variables; or raw, as `docker run --env-file` reads them.
+//! Parses `.env` and `env_file` files: `NAME=value` with quotes, comments and interpolation, or the
+//! raw format of `docker run --env-file`.
 
 use std::sync::Arc;
 
@@ -8,7 +9,8 @@ use crate::problem::{Place, Problem, Source};
 use crate::report::Report;
 use crate::variables::Lookup;
 
-/// Adds the variables of a file to those that are known. A value may use earlier ones, but the lookup is asked first.
+/// Adds a file's variables to `known`. A value may refer to earlier variables, but `lookup` takes
+/// precedence.
 pub(crate) fn read(source: &Arc<Source>, known: &mut Names, lookup: Lookup<'_>, report: &mut Report) {
     let rest = source.text.strip_prefix('\u{feff}').unwrap_or(&source.text);
     let mut file = File { rest, line: 1, source };
@@ -19,7 +21,8 @@ pub(crate) fn read(source: &Arc<Source>, known: &mut Names, lookup: Lookup<'_>, 
     }
 }
 
-/// The same for `format: raw`: quotes and dollars are nothing special, and nothing is trimmed.
+/// Like [`read`], for `format: raw`: quotes and dollar signs are literal, and values are not
+/// trimmed.
 pub(crate) fn read_raw(source: &Arc<Source>, known: &mut Names, lookup: Lookup<'_>, report: &mut Report) {
     let text = source.text.strip_prefix('\u{feff}').unwrap_or(&source.text);
     for (line, text) in (1..).zip(text.lines()) {
@@ -29,7 +32,7 @@ pub(crate) fn read_raw(source: &Arc<Source>, known: &mut Names, lookup: Lookup<'
             continue;
         }
         if name.is_empty() || name.contains(char::is_whitespace) {
-            report.problem(Problem::new(format!("\"{name}\" is no name of a variable")).at(place(source, line)));
+            report.problem(Problem::new(format!("invalid variable name \"{name}\"")).at(place(source, line)));
         } else if let Some(value) = value.or_else(|| lookup(name)) {
             known.insert(name.to_owned(), value);
         }
@@ -47,7 +50,7 @@ struct File<'a> {
 }
 
 impl<'a> File<'a> {
-    /// Goes on by some bytes and returns them.
+    /// Consumes and returns `length` bytes.
     fn take(&mut self, length: usize) -> &'a str {
         let (taken, rest) = self.rest.split_at_checked(length).unwrap_or((self.rest, ""));
         self.line = self.line.saturating_add(u32::try_from(taken.matches('\n').count()).unwrap_or(u32::MAX));
@@ -59,7 +62,7 @@ impl<'a> File<'a> {
         Problem::new(what).at(place(self.source, self.line))
     }
 
-    /// Goes to the next name, if there is one.
+    /// Skips whitespace and comments. Returns whether a statement follows.
     fn next_statement(&mut self) -> bool {
         loop {
             self.take(self.rest.len() - self.rest.trim_start().len());
@@ -78,7 +81,7 @@ impl<'a> File<'a> {
         let end = self.rest.find(['=', ':', '\n']).unwrap_or(self.rest.len());
         let name = self.rest.get(..end).unwrap_or_default().trim();
         if let Some(letter) = name.chars().find(|letter| !letter.is_alphanumeric() && !"_.-[]".contains(*letter)) {
-            return Err(self.wrong(format!("\"{name}\" is no name of a variable: '{letter}' may not be in it")));
+            return Err(self.wrong(format!("invalid variable name \"{name}\": '{letter}' is not allowed")));
         }
         let has_value = self.rest.get(end..).is_some_and(|rest| rest.starts_with(['=', ':']));
         let line = self.line;
@@ -107,7 +110,7 @@ impl<'a> File<'a> {
             return Ok(filled);
         };
         let Some((text, end)) = quoted(self.rest, quote) else {
-            return Err(self.wrong(format!("this {quote} has no end")));
+            return Err(self.wrong(format!("unterminated quote ({quote})")));
         };
         let filled = if quote == '"' { fill(&escaped(&text), report) } else { Some(text) };
         self.take(end);
@@ -115,7 +118,8 @@ impl<'a> File<'a> {
     }
 }
 
-/// The text between quotes, and where it ends. Only a quote loses its backslash here.
+/// Returns the text between quotes and the offset after the closing quote. Only escaped quotes are
+/// unescaped here.
 fn quoted(text: &str, quote: char) -> Option<(String, usize)> {
     let mut found = String::new();
     let mut letters = text.char_indices().skip(1);
@@ -135,7 +139,7 @@ fn quoted(text: &str, quote: char) -> Option<(String, usize)> {
     None
 }
 
-/// The text with what its escapes stand for. Others than these stay as they are.
+/// Replaces escape sequences. Unknown ones are left unchanged.
 fn escaped(text: &str) -> String {
     let (mut found, mut rest) = (String::new(), text);
     while let Some((before, after)) = rest.split_once('\\') {
@@ -225,9 +229,9 @@ mod tests {
     fn what_is_wrong_has_its_line() {
         assert_eq!(
             variables("A=x\nB C=y", read).unwrap_err(),
-            "\"B C\" is no name of a variable: ' ' may not be in it\n  --> .env:2:1\n  2 | B C=y\n    | ^^^^^"
+            "invalid variable name \"B C\": ' ' is not allowed\n  --> .env:2:1\n  2 | B C=y\n    | ^^^^^"
         );
-        assert!(variables("A=\"x", read).unwrap_err().contains("has no end"));
+        assert!(variables("A=\"x", read).unwrap_err().contains("unterminated quote"));
         assert!(variables("A=${B", read).unwrap_err().contains(".env:1:"));
     }
 }

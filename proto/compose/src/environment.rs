@@ -1,4 +1,4 @@
-//! The variables and labels of services that stand in files of their own.
+//! Loads the `env_file` and `label_file` entries of services.
 
 use crate::disk::Disk;
 use crate::env_file::{read, read_raw};
@@ -7,7 +7,7 @@ use crate::places::Places;
 use crate::problem::Problem;
 use crate::report::Report;
 
-/// Reads the files of all services that are on.
+/// Reads the files of all enabled services.
 pub(crate) fn read_files(project: &mut Project, variables: &Names, disk: &Disk<'_>, places: &Places, report: &mut Report) {
     for (name, service) in &mut project.services {
         let mut found = service.environment.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect();
@@ -36,7 +36,8 @@ fn place(problem: Problem, places: &Places, path: &str) -> Problem {
     problem.at(places.get(path).cloned()).of(path)
 }
 
-/// Adds a file's variables to those found so far. Its values may use the project's variables and the service's own.
+/// Adds a file's variables to `found`. Its values may refer to the project's variables and to the
+/// service's environment.
 fn read_file(
     file: &EnvFile,
     found: &mut Names,
@@ -47,13 +48,13 @@ fn read_file(
 ) -> Result<(), Problem> {
     let own = |name: &str| variables.get(name).cloned().or_else(|| service.environment.get(name).cloned().flatten());
     let Some(source) = disk.find(&file.path)? else {
-        let missing = Problem::new(format!("there is no file {}", disk.name(&file.path)));
-        return if file.required { Err(missing.help("\"required: false\" allows that".to_owned())) } else { Ok(()) };
+        let missing = Problem::new(format!("file not found: {}", disk.name(&file.path)));
+        return if file.required { Err(missing.help("set \"required: false\" to make it optional".to_owned())) } else { Ok(()) };
     };
     match file.format.as_str() {
         "" | ".env" => read(&source, found, &own, report),
         "raw" => read_raw(&source, found, &own, report),
-        other => return Err(Problem::new(format!("\"{other}\" is no format of a file with variables")).help("raw is one".to_owned())),
+        other => return Err(Problem::new(format!("unsupported env_file format \"{other}\"")).help("use raw, or omit the format".to_owned())),
     }
     Ok(())
 }

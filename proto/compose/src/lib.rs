@@ -1,11 +1,15 @@
-//! Compose files, read exactly as `docker compose config` (2.40) reads them, into a model that knows its places.
+//! Loads Compose files exactly as `docker compose config` (2.40) does, into a model that keeps
+//! source locations.
 //!
-//! [`load`] takes a [`Request`] and gives a [`Project`], or all that is wrong with the files. It reads no disk, no clock and no environment: a
-//! [`Folder`] reads files for it. What a cluster makes of the project is decided elsewhere, and can say where a value is written
-//! ([`Loaded::problem`]).
+//! [`load`] takes a [`LoadRequest`] and returns a [`Project`], or every error found in the files.
+//! It does not access the disk, the clock or the environment: files are read through a
+//! [`FileSystem`]. Code that converts the project for a cluster can point to the location of a
+//! value with [`LoadedProject::diagnostic`].
 //!
-//! The passes, in order: `setting` finds files and variables, `yaml` parses, `read` brings each file to one form by the tables of `shape`,
-//! `assembly` extends, includes and merges, `settle` puts the result in order, `complete` adds what is meant, `check` looks for contradictions.
+//! The passes, in order: `options` finds the files and variables; `yaml` parses; `read` normalizes
+//! each file using the tables in `schema`; `resolve` handles `extends`, `include` and merging;
+//! `finalize` cleans up the merged result; `defaults` adds implied values; and `check` validates
+//! consistency.
 
 mod assembly;
 mod check;

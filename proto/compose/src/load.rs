@@ -1,4 +1,4 @@
-//! The way from files to a project, pass by pass.
+//! The entry point of the loader, which runs the passes in order.
 
 use crate::assembly::{Assembly, Scope};
 use crate::check::check;
@@ -14,28 +14,29 @@ use crate::request::{Folder, Request};
 use crate::select::{prune, restrict, select};
 use crate::setting::Setting;
 
-/// A project, and what is known of the way to it.
+/// A project, with its warnings and source information.
 #[derive(Debug, Clone)]
 pub struct Loaded {
-    /// All files together.
+    /// The merged project.
     pub project: Project,
-    /// What the author should know, although nothing is wrong.
+    /// The warnings.
     pub warnings: Vec<Problem>,
-    /// The project's folder, where its relative paths begin.
+    /// The project directory, against which relative paths are resolved.
     pub folder: String,
-    /// The files that were asked for or found, without those that they include.
+    /// The files that were requested or discovered, excluding those that they include.
     pub files: Vec<String>,
     places: Places,
 }
 
 impl Loaded {
-    /// Where a part of the project is written, such as `services.web.ports[0]`, or else what is around it.
+    /// Returns the source location of a path such as `services.web.ports[0]`, or of its nearest
+    /// ancestor that has one.
     #[must_use]
     pub fn place(&self, path: &str) -> Option<&Place> {
         self.places.get(path)
     }
 
-    /// A problem with a part of the project that a later step has, with its place.
+    /// Creates a diagnostic at the source location of `path`, for errors found after loading.
     #[must_use]
     pub fn problem(&self, path: &str, what: impl Into<String>) -> Problem {
         Problem::new(what).at(self.place(path).cloned()).of(path)
@@ -46,7 +47,7 @@ impl Loaded {
 ///
 /// # Errors
 ///
-/// All that is wrong with the files, as far as one look at them finds it.
+/// Returns all the errors that can be found in one run.
 pub fn load(request: &Request, folder: &dyn Folder) -> Result<Loaded, Problems> {
     let mut report = Report::default();
     let loaded = project(request, &Disk { files: folder, folder: request.folder.clone() }, &mut report);
@@ -82,11 +83,12 @@ fn project(request: &Request, disk: &Disk<'_>, report: &mut Report) -> Option<Lo
     Some(Loaded { project, warnings: Vec::new(), folder: scope.base.folder, files: setting.files, places })
 }
 
-/// The typed model of a tree that was read. The tables let nothing through that does not fit, unless something was left out.
+/// Deserializes the tree into the typed model. The schema guarantees that this succeeds, unless an
+/// invalid value was dropped.
 fn typed(model: &Node, report: &mut Report) -> Option<Project> {
     let project = serde_json::from_value(model.to_json());
     if let (Err(fault), true) = (&project, report.problems.is_empty()) {
-        report.problem(Problem::new(format!("a value does not fit: {fault}")));
+        report.problem(Problem::new(format!("a value does not match the model: {fault}")));
     }
     project.ok()
 }

@@ -1,11 +1,12 @@
-//! Puts a later file over an earlier one, or a service over the one that it extends.
+//! Merges a later file over an earlier one, or a service over the one that it extends.
 //!
-//! Both were read before, so all notations are one. What means the same thing twice in a list is found later, by `settle`.
+//! Both sides are already normalized. Duplicate list entries are handled later, by `finalize`.
 
 use crate::node::{Effect, Map, Node, Value};
 use crate::shape::{Merge, Shape, Table};
 
-/// The earlier value with the later one over it. What takes a value away stays, as it may do the same to a still earlier one.
+/// Merges `later` over `earlier`. A `!reset` or `!override` tag is preserved, because it may also
+/// apply to a still earlier value.
 pub(crate) fn merge(earlier: Node, later: Node, shape: &'static Shape) -> Node {
     match shape {
         _ if later.effect != Effect::Merge => return later,
@@ -36,7 +37,7 @@ fn maps(mut earlier: Map, later: Map, shape: &'static Shape) -> Map {
             Shape::Map(inner) | Shape::Names(inner, _) => inner,
             _ => &Shape::Any,
         };
-        // A name without a text takes away the text that it had.
+        // In these maps, a later name without a value clears the earlier value.
         let whole = matches!(shape, Shape::Variables | Shape::Labels | Shape::Options);
         let merged = match earlier.remove(&key) {
             Some(old) if !whole => merge(old, node, inner),

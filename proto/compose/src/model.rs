@@ -1,7 +1,8 @@
-//! A project as all its files together say it: every value in its one form, every name resolved, nothing left to look up.
+//! The typed model of a project after merging: every value is normalized and every name is
+//! resolved.
 //!
-//! The fields have the names of the Compose specification and mean what it says. A value that Compose prints only when it differs from nothing
-//! is plain; one for which "not said" is another thing than "nothing" is an `Option`.
+//! Fields have the names and meanings of the Compose specification. A field that Compose omits when
+//! it is empty has a plain type; a field for which "unset" differs from "empty" is an `Option`.
 
 mod build;
 mod deploy;
@@ -23,19 +24,20 @@ pub use service::{
     Service, Ulimit, Weight,
 };
 
-/// Names with texts.
+/// A map of strings.
 pub type Names = BTreeMap<String, String>;
-/// Variables with their values. One without a value is taken away, whatever the image says.
+/// Environment variables. A variable without a value is unset in the container.
 pub type Variables = BTreeMap<String, Option<String>>;
-/// What stands under `x-` keys, as it is written.
+/// The values of `x-` keys, unprocessed.
 pub type Extensions = BTreeMap<String, Value>;
 
-/// Whether a value says nothing, so that it is not printed.
+/// Returns whether a value is empty, and therefore omitted from the output.
 fn blank<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// Structs whose fields are left out of the print when they say nothing, except those behind `always`.
+/// Defines structs whose empty fields are omitted from the output, except those in an `always`
+/// block.
 macro_rules! model {
     ($($(#[$about:meta])* pub struct $name:ident {
         $($(#[$note:meta])* $field:ident: $kind:ty,)*
@@ -66,14 +68,14 @@ macro_rules! model {
 use model;
 
 model! {
-    /// A project: services and what they share.
+    /// A project: its services and their shared resources.
     pub struct Project {
         networks: BTreeMap<String, Network>,
         volumes: BTreeMap<String, Volume>,
         secrets: BTreeMap<String, Secret>,
         configs: BTreeMap<String, Config>,
         models: BTreeMap<String, Model>,
-        /// Services that are off, because none of their profiles is on.
+        /// Services that are disabled because none of their profiles is active.
         #[serde(skip_serializing)]
         disabled: BTreeMap<String, Service>,
     } always {
@@ -83,7 +85,7 @@ model! {
 
     /// A network.
     pub struct Network {
-        /// Its name outside of the project.
+        /// The name outside the project.
         name: String,
         driver: String,
         driver_opts: Names,
@@ -97,7 +99,7 @@ model! {
         ipam: Ipam,
     }
 
-    /// Which addresses a network has.
+    /// A network's IP address management settings.
     pub struct Ipam {
         driver: String,
         config: Vec<Pool>,
@@ -113,7 +115,7 @@ model! {
 
     /// A volume.
     pub struct Volume {
-        /// Its name outside of the project.
+        /// The name outside the project.
         name: String,
         driver: String,
         driver_opts: Names,
@@ -121,9 +123,9 @@ model! {
         labels: Names,
     }
 
-    /// A secret. Its text is in `file` or in the variable that `environment` names.
+    /// A secret. Its content comes from `file` or from the variable named by `environment`.
     pub struct Secret {
-        /// Its name outside of the project.
+        /// The name outside the project.
         name: String,
         file: String,
         environment: String,
@@ -132,14 +134,14 @@ model! {
         driver: String,
         driver_opts: Names,
         template_driver: String,
-        /// The value of the variable that `environment` names. It is never printed.
+        /// The value of the variable named by `environment`. It is never printed.
         #[serde(skip_serializing)]
         content: Option<String>,
     }
 
-    /// A config. Its text is in `file`, in `content`, or in the variable that `environment` names.
+    /// A config. Its content comes from `file`, `content`, or the variable named by `environment`.
     pub struct Config {
-        /// Its name outside of the project.
+        /// The name outside the project.
         name: String,
         file: String,
         environment: String,

@@ -1,4 +1,4 @@
-//! A part of a file with its place. All passes before the typed model work on these.
+//! The untyped YAML tree with source locations, used by all passes before the typed model is built.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,18 +10,18 @@ use crate::problem::Place;
 /// The entries of a map.
 pub(crate) type Map = BTreeMap<String, Node>;
 
-/// One value of a file.
+/// One value in a file.
 #[derive(Debug, Clone)]
 pub(crate) struct Node {
-    /// What it is.
+    /// The value.
     pub(crate) value: Value,
-    /// Where it is written.
+    /// The location of the value.
     pub(crate) place: Place,
-    /// Where its key is written, when it is the entry of a map.
+    /// The location of the key, if the value is a map entry.
     pub(crate) key: Option<Place>,
-    /// What it does to the same value of an earlier file.
+    /// How the value is merged over that of an earlier file.
     pub(crate) effect: Effect,
-    /// Its text before the variables in it got their values.
+    /// The original text, if interpolation or number parsing changed it.
     pub(crate) written: Option<Arc<str>>,
 }
 
@@ -31,21 +31,21 @@ pub(crate) enum Value {
     Flag(bool),
     Int(i128),
     Float(f64),
-    /// A date without quotes, which YAML takes for a point in time.
+    /// An unquoted date, which YAML parses as a timestamp.
     Date(String),
     Text(String),
     List(Vec<Node>),
     Map(Map),
-    /// Something that may not be here. That has been said, so nobody needs to complain again.
+    /// An invalid value. It has already been reported, so later passes ignore it.
     Wrong,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Effect {
     Merge,
-    /// `!override`: takes the place of the earlier value.
+    /// `!override`: replaces the earlier value.
     Replace,
-    /// `!reset`: the earlier value goes.
+    /// `!reset`: removes the earlier value.
     Remove,
 }
 
@@ -54,17 +54,18 @@ impl Node {
         Self { value, place, key: None, effect: Effect::Merge, written: None }
     }
 
-    /// Another value that stands where this one does.
+    /// Returns a node with another value and the same location and merge effect.
     pub(crate) fn with(&self, value: Value) -> Self {
         Self { value, place: self.place.clone(), key: self.key.clone(), effect: self.effect, written: self.written.clone() }
     }
 
-    /// A value that follows from this one.
+    /// Returns a node derived from this one, with the same location and the default merge effect.
     pub(crate) fn child(&self, value: Value) -> Self {
         Self { effect: Effect::Merge, ..self.with(value) }
     }
 
-    /// The place to show: what has many lines, or none, is found by its key.
+    /// Returns the location to show in a diagnostic: the key for null values and collections,
+    /// otherwise the value.
     pub(crate) fn at(&self) -> Place {
         match (&self.value, &self.key) {
             (Value::Null | Value::List(_) | Value::Map(_), Some(key)) => key.clone(),
@@ -72,7 +73,7 @@ impl Node {
         }
     }
 
-    /// A value that follows from this one, with all that is in it.
+    /// Converts `json` to a tree of nodes that all have this node's location.
     pub(crate) fn derive(&self, json: Json) -> Self {
         let value = match json {
             Json::Null => Value::Null,
@@ -99,7 +100,7 @@ impl Node {
         if let Value::Map(map) = &mut self.value { Some(map) } else { None }
     }
 
-    /// The map below a key.
+    /// Returns the map under `key`.
     pub(crate) fn entry(&mut self, key: &str) -> Option<&mut Map> {
         self.map_mut()?.get_mut(key)?.map_mut()
     }
@@ -112,7 +113,7 @@ impl Node {
         if let Value::Text(text) = &self.value { Some(text) } else { None }
     }
 
-    /// How many values it has in all.
+    /// Returns the number of nodes in this subtree.
     pub(crate) fn size(&self) -> usize {
         1 + match &self.value {
             Value::List(list) => list.iter().map(Node::size).sum(),
@@ -137,7 +138,7 @@ impl Node {
     }
 }
 
-// Where a value is written makes no other value of it.
+// Source locations do not affect equality.
 impl PartialEq for Node {
     fn eq(&self, other: &Self) -> bool {
         self.value == other.value && self.effect == other.effect

@@ -1,6 +1,6 @@
-//! Paths as text: joined and cleaned without a look at the disk.
+//! Lexical path operations that do not access the disk.
 
-/// The same path without `.`, `..` and doubled separators, where they can go.
+/// Removes `.`, `..` and repeated separators where possible.
 pub(crate) fn clean(path: &str) -> String {
     let mut parts: Vec<&str> = Vec::new();
     for part in path.split('/').filter(|part| !part.is_empty() && *part != ".") {
@@ -18,17 +18,17 @@ pub(crate) fn clean(path: &str) -> String {
     }
 }
 
-/// The folder of a file.
+/// Returns the directory that contains a file.
 pub(crate) fn parent(path: &str) -> String {
     clean(path.rfind('/').map_or(".", |at| path.get(..=at).unwrap_or("/")))
 }
 
-/// The last part of a path.
+/// Returns the last component of a path.
 pub(crate) fn last(path: &str) -> &str {
     path.trim_end_matches('/').rsplit('/').next().unwrap_or_default()
 }
 
-/// A path as it is written in a folder; both begin at the root.
+/// Returns `path` relative to `folder`. Both must be absolute.
 pub(crate) fn relative(folder: &str, path: &str) -> String {
     let parts = |path| clean(path).split('/').filter(|part| !part.is_empty()).map(ToOwned::to_owned).collect::<Vec<_>>();
     let (folder, path) = (parts(folder), parts(path));
@@ -38,7 +38,7 @@ pub(crate) fn relative(folder: &str, path: &str) -> String {
     if parts.is_empty() { ".".to_owned() } else { parts.join("/") }
 }
 
-/// Where relative paths of a file begin, and `~`.
+/// The directories against which relative paths and `~` are resolved.
 #[derive(Debug, Clone)]
 pub(crate) struct Base {
     pub(crate) folder: String,
@@ -46,17 +46,17 @@ pub(crate) struct Base {
 }
 
 impl Base {
-    /// The same home, another folder.
+    /// Returns a base with another directory and the same home.
     pub(crate) fn at(&self, folder: String) -> Self {
         Self { folder, home: self.home.clone() }
     }
 
-    /// Whether a path begins here.
+    /// Returns whether `path` is resolved against the base directory.
     pub(crate) fn begins(&self, path: &str) -> bool {
         !path.starts_with(['/', '~']) && !is_windows(path)
     }
 
-    /// A path that holds from everywhere. One that does already stays as it is written.
+    /// Makes a path absolute. An absolute path is returned unchanged.
     pub(crate) fn absolute(&self, path: &str) -> String {
         if let (Some(rest), Some(home)) = (path.strip_prefix('~'), &self.home) {
             return clean(&format!("{home}/{rest}"));
@@ -65,7 +65,8 @@ impl Base {
     }
 }
 
-/// `C:\x` and `\\server`: paths of another system, which a container's host may be.
+/// Returns whether `path` is an absolute Windows path, such as `C:\x` or `\\server`. Compose allows
+/// them because a container's host may run Windows.
 fn is_windows(path: &str) -> bool {
     let drive = path.strip_prefix(|first: char| first.is_ascii_alphabetic()).and_then(|rest| rest.strip_prefix(':'));
     path.starts_with("\\\\") || drive.is_some_and(|rest| rest.starts_with(['\\', '/']))

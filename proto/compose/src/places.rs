@@ -1,4 +1,4 @@
-//! Where each part of a project is written.
+//! Maps each part of a project to its source location.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use crate::node::{Node, Value};
 use crate::problem::Place;
 use crate::read::join;
 
-/// From the path of a part, such as `services.web.ports[0]`, to its place.
+/// Source locations by path, such as `services.web.ports[0]`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Places(BTreeMap<String, Place>);
 
@@ -26,7 +26,7 @@ impl Places {
         self.0.insert(path, node.at());
     }
 
-    /// The place of a part, or of the nearest thing around it that has one.
+    /// Returns the location of `path`, or of its nearest ancestor that has one.
     pub(crate) fn get(&self, path: &str) -> Option<&Place> {
         let mut path = path;
         loop {
@@ -37,7 +37,7 @@ impl Places {
         }
     }
 
-    /// Something that follows from another part is found there.
+    /// Gives the implied value `to` the location of `from`.
     pub(crate) fn copy(&mut self, from: &str, to: &str) {
         if let Some(place) = self.get(from).cloned() {
             self.0.insert(to.to_owned(), place);

@@ -1,4 +1,5 @@
-//! Prints a project as `docker compose config` does, so that Compose reads it again: each dollar becomes two.
+//! Prints a project as `docker compose config` does. Dollar signs are doubled so that Compose can
+//! load the output again.
 
 mod yaml;
 
@@ -8,7 +9,7 @@ use crate::model::Project;
 use crate::read::EXTENSIONS;
 
 impl Project {
-    /// What `docker compose config --format json` prints.
+    /// Returns the output of `docker compose config --format json`.
     #[must_use]
     pub fn to_json(&self) -> Value {
         let mut project = tidy(self.plain(), false);
@@ -19,7 +20,7 @@ impl Project {
         project
     }
 
-    /// What `docker compose config` prints.
+    /// Returns the output of `docker compose config`.
     #[must_use]
     pub fn to_yaml(&self) -> String {
         let mut project = self.plain();
@@ -33,7 +34,8 @@ impl Project {
         yaml::print(&tidy(project, true))
     }
 
-    /// The text that a config has from a variable is not printed: the variable is.
+    /// Serializes the project. For a config that comes from a variable, only the variable's name is
+    /// included.
     fn plain(&self) -> Value {
         let mut project = serde_json::to_value(self).unwrap_or_default();
         entries(&mut project, "configs")
@@ -43,7 +45,7 @@ impl Project {
     }
 }
 
-/// The maps below a key.
+/// Returns the maps in the top-level section `key`.
 fn entries<'p>(project: &'p mut Value, key: &str) -> impl Iterator<Item = &'p mut Map<String, Value>> {
     let section = project.get_mut(key).and_then(Value::as_object_mut);
     section.into_iter().flat_map(|section| section.iter_mut()).filter_map(|(_, entry)| entry.as_object_mut())
@@ -55,7 +57,8 @@ fn drop_if(map: &mut Map<String, Value>, key: &str, nothing: &Value) {
     }
 }
 
-/// Doubles dollars, prints whole numbers without a point, and puts `x-` keys where they were, or leaves them out.
+/// Doubles dollar signs, prints whole floats as integers, and restores the `x-` keys if
+/// `extensions` is set or drops them otherwise.
 fn tidy(value: Value, extensions: bool) -> Value {
     match value {
         Value::String(text) => Value::String(text.replace('$', "$$")),

@@ -1,4 +1,4 @@
-//! What is wrong in a file, where, and what would be right: as data, and as text for people.
+//! Diagnostics: errors and warnings with a source location and a hint, and their text form.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,33 +6,33 @@ use std::sync::Arc;
 /// A file that was read.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Source {
-    /// Its name as people know it: from where they are.
+    /// The name to show to the user, relative to the working directory if possible.
     pub name: String,
-    /// What it says.
+    /// The file's contents.
     pub text: String,
 }
 
-/// A stretch of one line of a file.
+/// A span within one line of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
     /// The file.
     pub source: Arc<Source>,
-    /// The line, from 1.
+    /// The line number, starting at 1.
     pub line: u32,
-    /// The column, from 1, in characters.
+    /// The column in characters, starting at 1.
     pub column: u32,
-    /// How many characters are meant; 0 is all to the end of the line.
+    /// The width in characters. 0 means the rest of the line.
     pub width: u32,
 }
 
 impl Place {
-    /// The text of the line.
+    /// Returns the text of the line.
     #[must_use]
     pub fn text(&self) -> &str {
         self.source.text.lines().nth(self.line.saturating_sub(1) as usize).unwrap_or_default()
     }
 
-    /// The same place, or only the part of it that says `words`.
+    /// Narrows the span to the first occurrence of `words`, if there is one.
     pub(crate) fn part(&self, words: &str) -> Self {
         let column = self.column as usize - 1;
         let begin = self.text().char_indices().nth(column).map_or(0, |(at, _)| at);
@@ -43,40 +43,40 @@ impl Place {
     }
 }
 
-/// Something that a file may not say, or that its author should know.
+/// An error or a warning.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
-    /// What is wrong.
+    /// The message.
     pub what: String,
-    /// What is allowed, or probably meant.
+    /// A hint, such as the allowed values or a likely correction.
     pub help: Option<String>,
-    /// Where it is written. What comes from no file has no place.
+    /// The source location, if the diagnostic comes from a file.
     pub place: Option<Place>,
-    /// The part of the project that is concerned, such as `services.web.ports[0]`; empty when there is none.
+    /// The affected part of the project, such as `services.web.ports[0]`, or empty.
     pub path: String,
 }
 
 impl Problem {
-    /// A problem of the project as a whole.
+    /// Creates a diagnostic without a location.
     pub fn new(what: impl Into<String>) -> Self {
         Self { what: what.into(), help: None, place: None, path: String::new() }
     }
 
-    /// With its place.
+    /// Sets the location.
     #[must_use]
     pub fn at(mut self, place: impl Into<Option<Place>>) -> Self {
         self.place = place.into();
         self
     }
 
-    /// With what is allowed, or probably meant.
+    /// Sets the hint.
     #[must_use]
     pub fn help(mut self, help: impl Into<Option<String>>) -> Self {
         self.help = help.into();
         self
     }
 
-    /// With the part of the project that is concerned.
+    /// Sets the affected part of the project.
     #[must_use]
     pub fn of(mut self, path: &str) -> Self {
         path.clone_into(&mut self.path);
@@ -103,12 +103,13 @@ impl fmt::Display for Problem {
     }
 }
 
-/// All that is wrong, in the order of the files.
+/// A list of diagnostics, in source order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problems(pub Vec<Problem>);
 
 impl Problems {
-    /// Sorts by file, in the order in which they were first named, and by line.
+    /// Sorts diagnostics by file, in order of first appearance, and then by position. Removes
+    /// duplicates.
     pub(crate) fn sorted(mut problems: Vec<Problem>) -> Self {
         let mut files: Vec<String> = Vec::new();
         for place in problems.iter().filter_map(|problem| problem.place.as_ref()) {

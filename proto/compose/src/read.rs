@@ -1,6 +1,8 @@
-//! Reads a file by the tables of what it may say: variables get their values, short forms become long ones, each value its one form.
+//! Normalizes a file according to the schema: interpolates variables, expands short syntax and
+//! converts each value to its canonical form.
 //!
-//! What is wrong is reported and left out, so that one look at a file finds all of it. Files are merged only after this.
+//! Invalid values are reported and dropped, so that one run finds all errors. Files are merged only
+//! after this pass.
 
 mod pairs;
 
@@ -15,13 +17,13 @@ use crate::shape::{Shape, Table};
 use crate::suggest;
 use crate::value::{Kind, TEXT, printed, word};
 
-/// Where a map keeps what stands under `x-` keys. No file can say it.
+/// The key under which a map stores its `x-` entries. The schema does not accept it in a file.
 pub(crate) const EXTENSIONS: &str = "#extensions";
 
-/// About how many values a long form has.
+/// The approximate number of values in the long form of a short-syntax entry.
 const VALUES_OF_ONE: usize = 6;
 
-/// Reads one file, whose relative paths begin at its base.
+/// Normalizes one file, resolving relative paths against `base`.
 pub(crate) struct Reader<'a> {
     pub(crate) report: &'a mut Report,
     pub(crate) variables: &'a Names,
@@ -29,7 +31,7 @@ pub(crate) struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// The value in the one form that its shape has.
+    /// Converts a value to the canonical form for its schema.
     pub(crate) fn read(&mut self, node: Node, shape: &'static Shape, path: &str) -> Node {
         let node = self.filled(node, path);
         if matches!(node.value, Value::Null | Value::Wrong) || node.effect == Effect::Remove {
@@ -68,36 +70,37 @@ impl Reader<'_> {
         }
     }
 
-    /// The text with the values of its variables. A text is filled once: what a variable holds is not looked through.
+    /// Interpolates the variables in a string. This happens only once, so the values of variables
+    /// are not interpolated again.
     fn filled(&mut self, node: Node, path: &str) -> Node {
         let Some(text) = node.text().filter(|text| text.contains('$') && node.written.is_none()) else { return node };
         let filled = self.report.fill(text, &node, &|name| self.variables.get(name).cloned(), path).map_or(Value::Wrong, Value::Text);
         Node { written: Some(text.into()), ..node.with(filled) }
     }
 
-    /// Reports a value that may not be here, and leaves it out.
+    /// Reports an invalid value and returns a marker in its place.
     fn wrong(&mut self, node: &Node, what: String, help: impl Into<Option<String>>, path: &str) -> Node {
         let help = help.into().unwrap_or_default();
-        let written = node.written.as_ref().map(|written| format!("the file says {written}"));
+        let written = node.written.as_ref().map(|written| format!("written as {written}"));
         let help = [help, written.unwrap_or_default()].iter().filter(|text| !text.is_empty()).cloned().collect::<Vec<_>>().join("; ");
         self.report.problem(Problem::new(what).at(node.at()).help(Some(help).filter(|help| !help.is_empty())).of(path));
         node.with(Value::Wrong)
     }
 
-    /// Reports a value that is of another kind than it should be.
+    /// Reports a value of the wrong type. `noun` describes the expected type.
     fn not(&mut self, node: &Node, noun: &str, example: &str, path: &str) -> Node {
         if node.value == Value::Wrong {
             return node.clone();
         }
         let quoted = if let Value::Text(text) = &node.value { Some(format!("\"{text}\"")) } else { printed(&node.value) };
         let value = match &node.value {
-            Value::Date(date) => format!("{date}, which is a date without quotes,"),
+            Value::Date(date) => format!("the unquoted date {date}"),
             Value::List(_) => "a list".to_owned(),
             Value::Map(_) => "a map".to_owned(),
             _ => quoted.unwrap_or_default(),
         };
-        let of = if path.is_empty() { "a Compose file" } else { path };
-        self.wrong(node, format!("{value} is no {noun} for {of}"), example.to_owned(), path)
+        let of = if path.is_empty() { "Compose file" } else { path };
+        self.wrong(node, format!("{of}: expected {noun}, found {value}"), example.to_owned(), path)
     }
 
     fn any(&mut self, node: Node, path: &str) -> Node {
@@ -111,8 +114,8 @@ impl Reader<'_> {
     fn scalar(&mut self, node: Node, kind: &'static Kind, path: &str) -> Node {
         match (kind.read)(&node.value) {
             Some(value @ Value::Flag(flag)) if node.text().is_some_and(|text| !text.eq_ignore_ascii_case(&flag.to_string())) => {
-                let warning = Problem::new(format!("{} means {flag} in {path}", node.text().unwrap_or_default()));
-                self.report.warning(warning.at(node.at()).help(format!("write {flag}")).of(path));
+                let warning = Problem::new(format!("{} is interpreted as {flag} in {path}", node.text().unwrap_or_default()));
+                self.report.warning(warning.at(node.at()).help(format!("write {flag} instead")).of(path));
                 node.with(value)
             }
             Some(value) => node.with(value),
@@ -125,12 +128,12 @@ impl Reader<'_> {
         if words.contains(&text) {
             return node;
         }
-        let help = suggest::name(text, words.iter().copied()).unwrap_or_else(|| format!("allowed: {}", words.join(", ")));
-        self.not(&node, "value", &help, path)
+        let help = suggest::name(text, words.iter().copied()).unwrap_or_else(|| format!("allowed values: {}", words.join(", ")));
+        self.not(&node, "one of the allowed values", &help, path)
     }
 
     fn path(&mut self, node: Node, path: &str, may_be_address: bool) -> Node {
-        let Some(text) = node.text() else { return self.not(&node, "path", "a file or folder", path) };
+        let Some(text) = node.text() else { return self.not(&node, "a path", "such as ./data", path) };
         let address = text.contains("://") || ["service:", "github.com/", "git@"].iter().any(|prefix| text.starts_with(prefix));
         let absolute = if text.is_empty() || (may_be_address && address) { text.to_owned() } else { self.base.absolute(text) };
         node.with(Value::Text(absolute))
@@ -142,17 +145,17 @@ impl Reader<'_> {
         };
         match split(text) {
             Ok(words) => node.with(Value::List(words.into_iter().map(|word| node.child(Value::Text(word))).collect())),
-            Err(reason) => self.wrong(&node, format!("{path} is no command: {reason}"), "a list needs no quotes".to_owned(), path),
+            Err(reason) => self.wrong(&node, format!("{path} is not a valid command: {reason}"), "write it as a list to avoid quoting".to_owned(), path),
         }
     }
 
     fn map(&mut self, node: Node, inner: &'static Shape, path: &str) -> Node {
-        let Value::Map(map) = &node.value else { return self.not(&node, "map", "a map with names", path) };
+        let Value::Map(map) = &node.value else { return self.not(&node, "a map", "write each entry as \"name: value\"", path) };
         let mut read = |(name, value): (&String, &Node)| (name.clone(), self.read(value.clone(), inner, &join(path, name)));
         node.with(Value::Map(map.iter().map(&mut read).collect()))
     }
 
-    /// A map, or a list of the names alone.
+    /// Reads a map, or a list of names that each get a default value.
     fn names(&mut self, node: Node, inner: &'static Shape, listed: fn() -> Json, path: &str) -> Node {
         let Value::List(list) = &node.value else { return self.map(node, inner, path) };
         let mut names = Map::new();
@@ -161,20 +164,20 @@ impl Reader<'_> {
             let item = self.filled(item.clone(), &inner);
             match item.text() {
                 Some(name) => drop(names.insert(name.to_owned(), item.derive(listed()))),
-                None => drop(self.not(&item, "name", "quotes make text of it", &inner)),
+                None => drop(self.not(&item, "a name", "put the value in quotes", &inner)),
             }
         }
         node.with(Value::Map(names))
     }
 
     fn list(&mut self, node: Node, inner: &'static Shape, path: &str) -> Node {
-        let Value::List(list) = &node.value else { return self.not(&node, "list", "each item begins with \"- \"", path) };
+        let Value::List(list) = &node.value else { return self.not(&node, "a list", "start each item with \"- \"", path) };
         let mut items = |(index, item): (usize, &Node)| self.items(item.clone(), inner, &format!("{path}[{index}]"));
         let read = list.iter().enumerate().flat_map(&mut items).filter(|item| item.value != Value::Wrong);
         node.with(Value::List(read.collect()))
     }
 
-    /// What an item of a list stands for. A short form may stand for several.
+    /// Reads a list item. An item in short syntax may expand to several.
     fn items(&mut self, item: Node, shape: &'static Shape, path: &str) -> Vec<Node> {
         let item = self.filled(item, path);
         let Shape::Short(expand, long) = shape else { return vec![self.read(item, shape, path)] };
@@ -190,7 +193,7 @@ impl Reader<'_> {
     }
 
     fn object(&mut self, node: Node, table: &'static Table, path: &str) -> Node {
-        let Value::Map(map) = &node.value else { return self.not(&node, "map", "a map with keys", path) };
+        let Value::Map(map) = &node.value else { return self.not(&node, "a map", "write each entry as \"key: value\"", path) };
         let (mut known, mut extensions) = (Map::new(), Map::new());
         for (key, value) in map {
             let inner = join(path, key);
@@ -210,7 +213,7 @@ impl Reader<'_> {
         let of = if path.is_empty() { "at the top level".to_owned() } else { format!("in {path}") };
         let help = suggest::name(key, table.keys.iter().map(|(known, _)| *known)).or_else(|| {
             let known: Vec<&str> = table.keys.iter().map(|(known, _)| *known).collect();
-            (known.len() <= 12).then(|| format!("known here: {}", known.join(", ")))
+            (known.len() <= 12).then(|| format!("allowed keys: {}", known.join(", ")))
         });
         let place = value.key.clone().unwrap_or_else(|| value.at());
         self.report.problem(Problem::new(format!("unknown key \"{key}\" {of}")).at(place).help(help).of(&join(path, key)));
@@ -226,7 +229,7 @@ impl Reader<'_> {
     }
 }
 
-/// The path of a key.
+/// Appends a key to a path.
 pub(crate) fn join(path: &str, key: &str) -> String {
     if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") }
 }

@@ -1,4 +1,4 @@
-//! What is found on the way through the files: problems, and what their author should know.
+//! Collects the errors and warnings of all passes, and enforces project-wide size limits.
 
 use std::collections::BTreeSet;
 
@@ -6,21 +6,22 @@ use crate::node::Node;
 use crate::problem::{Problem, Problems};
 use crate::variables::{Fault, Filler, Lookup};
 
-/// Collects what all passes find.
+/// The diagnostics and counters shared by all passes.
 #[derive(Default)]
 pub(crate) struct Report {
     pub(crate) problems: Vec<Problem>,
     pub(crate) warnings: Vec<Problem>,
-    /// How many problems are not among them, because nobody would read so many.
+    /// The number of errors omitted because there were too many.
     unsaid: usize,
     filler: Filler,
     unset: BTreeSet<String>,
     values: usize,
 }
 
-/// The most values that a project may have. Each can be small and still stand for many: a range of ports, a service that others extend.
+/// The maximum number of values in a project after expansion. A small file can expand to many,
+/// through port ranges or `extends`.
 const MOST_VALUES: usize = 500_000;
-/// The most problems, and the most warnings, that are said.
+/// The maximum number of errors, and of warnings, that are reported.
 const MOST_SAID: usize = 200;
 
 impl Report {
@@ -34,16 +35,17 @@ impl Report {
         }
     }
 
-    /// All problems in order.
+    /// Returns all errors, sorted.
     pub(crate) fn into_problems(self) -> Problems {
         let mut problems = Problems::sorted(self.problems);
         if self.unsaid > 0 {
-            problems.0.push(Problem::new(format!("{} more problems are not said", self.unsaid)));
+            problems.0.push(Problem::new(format!("{} more errors are not shown", self.unsaid)));
         }
         problems
     }
 
-    /// Counts values that come out of one. Says once when they are too many.
+    /// Counts the values that `node` expands to. Returns false if the limit is exceeded, which is
+    /// reported once.
     pub(crate) fn spend(&mut self, count: usize, node: &Node) -> bool {
         let fitted = self.values <= MOST_VALUES;
         self.values = self.values.saturating_add(count);
@@ -54,19 +56,19 @@ impl Report {
         fits
     }
 
-    /// Whether something is wrong with a part of the project or with what is in it.
+    /// Returns whether an error was reported at or below `path`.
     pub(crate) fn has(&self, path: &str) -> bool {
         let within = |other: &str| other.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']));
         self.problems.iter().any(|problem| within(&problem.path))
     }
 
-    /// Puts the values of variables into a text of a file.
+    /// Interpolates the variables in a string, reporting errors and unset variables.
     pub(crate) fn fill(&mut self, text: &str, node: &Node, lookup: Lookup<'_>, path: &str) -> Option<String> {
         let filled = self.filler.fill(text, lookup);
         for name in std::mem::take(&mut self.filler.unset) {
             if self.warnings.len() < MOST_SAID && self.unset.insert(name.clone()) {
-                let warning = Problem::new(format!("the variable {name} is not set, so it is empty")).of(path);
-                self.warning(warning.at(node.at().part(&name)).help("write $$ when a dollar is meant".to_owned()));
+                let warning = Problem::new(format!("the variable {name} is not set; using an empty string")).of(path);
+                self.warning(warning.at(node.at().part(&name)).help("write $$ for a literal dollar sign".to_owned()));
             }
         }
         filled.map_err(|fault| self.problem(faulty(fault, node).of(path))).ok()
@@ -78,12 +80,12 @@ fn faulty(fault: Fault, node: &Node) -> Problem {
     match fault {
         Fault::Format(begin) => {
             let short: String = begin.chars().take(40).collect();
-            let help = "a variable is ${NAME} or ${NAME:-default}; write $$ when a dollar is meant".to_owned();
-            Problem::new(format!("{short} is no variable")).at(place.part(&begin)).help(help)
+            let help = "use ${NAME} or ${NAME:-default}, or $$ for a literal dollar sign".to_owned();
+            Problem::new(format!("invalid interpolation syntax: {short}")).at(place.part(&begin)).help(help)
         }
-        Fault::Missing { name, reason } => Problem::new(format!("the variable {name} needs a value"))
+        Fault::Missing { name, reason } => Problem::new(format!("the required variable {name} has no value"))
             .at(place.part(&name))
             .help(Some(reason).filter(|reason| !reason.is_empty())),
-        Fault::Limit => Problem::new("the variables make too much text of this").at(place),
+        Fault::Limit => Problem::new("variable interpolation exceeds the size or nesting limit").at(place),
     }
 }

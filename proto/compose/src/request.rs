@@ -1,36 +1,40 @@
-//! What a caller gives: which files, the variables, and a way to read.
+//! The inputs of the loader: the files to load, the variables, and access to the file system.
 
 use std::collections::BTreeMap;
 
-/// What is to be loaded, as `docker compose` takes it from its flags and its environment.
+/// The options that `docker compose` takes from its flags and environment.
 #[derive(Debug, Clone, Default)]
 pub struct Request {
-    /// The folder where the user is, from `/`.
+    /// The absolute path of the user's working directory.
     pub folder: String,
-    /// The files (`-f`), of which later ones override earlier ones. Without any they are looked for.
+    /// The files (`-f`). Later ones override earlier ones. If empty, the default file names are
+    /// searched for.
     pub files: Vec<String>,
-    /// Where relative paths begin (`--project-directory`), when it is not the folder of the first file.
+    /// The base of relative paths (`--project-directory`). Defaults to the directory of the first
+    /// file.
     pub project_directory: Option<String>,
-    /// The name of the project (`-p`).
+    /// The project name (`-p`).
     pub name: Option<String>,
-    /// Files with variables (`--env-file`), instead of the project's `.env`.
+    /// The environment files (`--env-file`) to use instead of the project's `.env`.
     pub env_files: Vec<String>,
-    /// The profiles whose services are on (`--profile`); `*` is all.
+    /// The active profiles (`--profile`). `*` activates all.
     pub profiles: Vec<String>,
-    /// The services that are wanted, with those that they depend on. None is all. Their profiles are on.
+    /// The services to load, with their dependencies. If empty, all are loaded. Naming a service
+    /// activates its profiles.
     pub services: Vec<String>,
-    /// The environment. It beats what files say.
+    /// The process environment, which overrides variables from files.
     pub variables: BTreeMap<String, String>,
-    /// The user's home, for `~`.
+    /// The user's home directory, for `~`.
     pub home: Option<String>,
 }
 
-/// Reads files for the loader, which touches no disk itself.
+/// Reads files on behalf of the loader, which does no I/O itself.
 pub trait Folder {
-    /// The text of the file at a path, which begins with `/` or is `-`; nothing when there is no such file.
+    /// Returns the contents of a file, or `None` if it does not exist. `path` is absolute or `-`.
     ///
     /// # Errors
     ///
-    /// When there is one and it cannot be read, such as a folder: why.
+    /// Returns the reason if the path exists but cannot be read, for example because it is a
+    /// directory.
     fn read(&self, path: &str) -> Result<Option<String>, String>;
 }

@@ -1,4 +1,4 @@
-//! Which parts of a project count: services by their profiles and by name, and what these use.
+//! Selects the services of a project by profile and by name, and drops unused resources.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,8 @@ use crate::problem::Problem;
 use crate::report::Report;
 use crate::suggest;
 
-/// Puts services aside whose profiles are off. Those of services that are wanted by name are on.
+/// Disables the services that have no active profile. The profiles of the services in `wanted` are
+/// active.
 pub(crate) fn select(project: &mut Project, mut profiles: Vec<String>, wanted: &[String], report: &mut Report) {
     for name in wanted {
         match project.services.get(name) {
@@ -25,7 +26,7 @@ pub(crate) fn select(project: &mut Project, mut profiles: Vec<String>, wanted: &
     (project.services, project.disabled) = (services, disabled);
 }
 
-/// Leaves only the services that are wanted and those that they depend on.
+/// Keeps only the services in `wanted` and their dependencies. Does nothing if `wanted` is empty.
 pub(crate) fn restrict(project: &mut Project, wanted: &[String]) {
     let (mut kept, mut next) = (BTreeSet::new(), wanted.to_vec());
     while let Some(name) = next.pop() {
@@ -38,7 +39,7 @@ pub(crate) fn restrict(project: &mut Project, wanted: &[String]) {
     }
 }
 
-/// Takes away what no service uses.
+/// Removes the resources that no service uses.
 pub(crate) fn prune(project: &mut Project) {
     let used = |names: &dyn Fn(&Service) -> Vec<String>| -> BTreeSet<String> { project.services.values().flat_map(names).collect() };
     let networks = used(&|service| service.networks.keys().cloned().collect());

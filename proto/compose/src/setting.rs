@@ -1,4 +1,4 @@
-//! What a project is made of before a file of it is read: which files, which folder, which variables, which profiles.
+//! Determines a project's files, directory, variables and profiles before any Compose file is read.
 
 use crate::disk::Disk;
 use crate::env_file;
@@ -12,18 +12,19 @@ const FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "
 const OVERRIDES: [&str; 4] =
     ["compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml"];
 
-/// Where a project is and what surrounds it.
+/// The resolved options of a project.
 pub(crate) struct Setting {
-    /// Its files, from `/`.
+    /// The absolute paths of the Compose files.
     pub(crate) files: Vec<String>,
-    /// Its folder, where relative paths begin.
+    /// The project directory, against which relative paths are resolved.
     pub(crate) base: Base,
     pub(crate) variables: Names,
     pub(crate) profiles: Vec<String>,
 }
 
 impl Setting {
-    /// Finds out what a request means. Variables may name the files, and lie beside them: they are read before and after.
+    /// Resolves a request. Variables are read both before and after file discovery, because they
+    /// can name the files and can also come from a `.env` next to them.
     pub(crate) fn find(request: &Request, disk: &Disk<'_>, report: &mut Report) -> Self {
         let here = Base { folder: request.folder.clone(), home: request.home.clone() };
         let mut setting =
@@ -49,7 +50,7 @@ impl Setting {
         request.project_directory.as_ref().map(|folder| here.absolute(folder)).or_else(first).unwrap_or_else(|| here.folder.clone())
     }
 
-    /// What the environment says counts more than what files say.
+    /// Reads the environment files. Variables that are already set take precedence.
     fn read_variables(&mut self, request: &Request, here: &Base, disk: &Disk<'_>, report: &mut Report) {
         let beside = self.base.absolute(".env");
         let is_off =
@@ -74,7 +75,7 @@ impl Setting {
                 let found: Vec<String> =
                     names.iter().map(|name| here.at(folder.clone()).absolute(name)).filter(|path| disk.has(path)).collect();
                 if let [first, _, ..] = found.as_slice() {
-                    report.warning(Problem::new(format!("there are several files: {}; only {first} counts", found.join(", "))));
+                    report.warning(Problem::new(format!("found several Compose files: {}; using {first}", found.join(", "))));
                 }
                 let counts = names == FILES || !self.files.is_empty();
                 self.files.extend(found.into_iter().next().filter(|_| counts));
@@ -86,14 +87,14 @@ impl Setting {
         }
         if self.files.is_empty() {
             report.problem(
-                Problem::new(format!("there is no Compose file in {} or above", self.base.folder))
-                    .help(format!("its name is {}", FILES.join(", "))),
+                Problem::new(format!("no Compose file found in {} or its parent directories", self.base.folder))
+                    .help(format!("supported file names: {}", FILES.join(", "))),
             );
         }
     }
 }
 
-/// The variables, and those of some files that are not among them.
+/// Returns `variables` plus those from `files` that are not already set.
 pub(crate) fn with_files(variables: &Names, files: &[String], asked: Option<&Place>, disk: &Disk<'_>, report: &mut Report) -> Names {
     let mut found = Names::new();
     for file in files {

@@ -1,4 +1,5 @@
-//! The last look at the tree, when all files are merged: what is twice in a list, what must be there and is not, what is usual.
+//! The last pass over the merged tree: removes duplicate list entries, checks required keys and
+//! adds default values.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use crate::read::{Reader, join};
 use crate::shape::{Repeat, Shape, Table};
 
 impl Reader<'_> {
-    /// Puts a merged value in order. A value that is in order stays as it is.
+    /// Finalizes a merged value. A value that is already final is not changed.
     pub(crate) fn settle(&mut self, node: &mut Node, shape: &'static Shape, path: &str) {
         match (&mut node.value, shape) {
             (_, Shape::Before(_, inner) | Shape::After(inner, _) | Shape::Short(_, inner)) => self.settle(node, inner, path),
@@ -47,7 +48,7 @@ impl Reader<'_> {
             self.settle(value, table.shape(key).unwrap_or(&Shape::Any), &join(path, key));
         }
         for key in table.needs.iter().filter(|key| !map.contains_key(**key)) {
-            self.report.problem(Problem::new(format!("{path} needs the key \"{key}\"")).at(place.clone()).of(path));
+            self.report.problem(Problem::new(format!("{path} is missing the required key \"{key}\"")).at(place.clone()).of(path));
         }
         for (key, usual) in table.usual {
             if let Some(shape) = table.shape(key).filter(|_| !map.contains_key(*key)) {
@@ -57,7 +58,7 @@ impl Reader<'_> {
         }
     }
 
-    /// The items of a list, each thing once.
+    /// Handles duplicate list items according to `repeat`.
     fn once(&mut self, all: Vec<Node>, inner: &'static Shape, repeat: Repeat, path: &str) -> Vec<Node> {
         let identity = match repeat {
             Repeat::Keep => return all,
@@ -76,8 +77,8 @@ impl Reader<'_> {
                 Repeat::Join(_) => *earlier = merge(earlier.clone(), node, inner),
                 Repeat::Refuse => {
                     let line = earlier.place.line;
-                    let problem = Problem::new(format!("\"{name}\" is twice in {path}")).at(node.at());
-                    self.report.problem(problem.help(format!("the other one is in line {line}")).of(path));
+                    let problem = Problem::new(format!("duplicate entry \"{name}\" in {path}")).at(node.at());
+                    self.report.problem(problem.help(format!("first defined on line {line}")).of(path));
                 }
                 _ => *earlier = node,
             }

@@ -1,6 +1,8 @@
-//! What a Compose file may say: one table for each kind of map, from key to the shape of its value.
+//! The schema of a Compose file: one table per kind of map, from each key to the schema of its
+//! value.
 //!
-//! These tables are the only place that knows keys. Reading, merging, checking and the suggestions for unknown keys all follow them.
+//! Normalization, merging, validation and the suggestions for unknown keys are all driven by these
+//! tables.
 
 mod build;
 mod deploy;
@@ -19,81 +21,83 @@ use crate::value::Kind;
 pub(crate) use project::PROJECT;
 pub(crate) use service::SERVICE;
 
-/// The form of a value.
+/// The schema of a value.
 pub(crate) enum Shape {
-    /// Anything, as it is written.
+    /// Any value, kept as written.
     Any,
-    /// One value.
+    /// A scalar.
     Scalar(&'static Kind),
-    /// One of some words.
+    /// One of a fixed set of strings.
     OneOf(&'static [&'static str]),
-    /// A file or folder.
+    /// A file or directory path.
     Path,
-    /// A folder, or the address of one.
+    /// A build context: a directory or a URL.
     Context,
-    /// A list of words, or one text that a function makes the list of. A later file replaces it.
+    /// A list of arguments, or a string that the function splits into one. A later file replaces
+    /// it.
     Command(fn(&str) -> Result<Vec<String>, String>),
-    /// A map from name to text, or a list of `NAME=text`. A name without text takes it from the environment.
+    /// A string map, or a list of `NAME=value`. A name without a value takes it from the
+    /// environment.
     Variables,
-    /// The same, where a name without text has an empty one.
+    /// Like `Variables`, but a name without a value gets an empty string.
     Labels,
-    /// A map from name to text or number.
+    /// A map of strings or numbers.
     Options,
-    /// A map with names that users choose.
+    /// A map with user-defined keys.
     Map(&'static Shape),
-    /// The same, or a list of names, each with what the function gives.
+    /// Like `Map`, or a list of names that each get the value that the function returns.
     Names(&'static Shape, fn() -> Json),
     /// A list. A later file appends to it.
     List(&'static Shape, Repeat),
-    /// A list, or one value without the list around it.
+    /// A list, or a single item.
     Several(&'static Shape, Repeat),
-    /// A map, or its short form.
+    /// A map, or its short syntax.
     Short(Expand, &'static Shape),
-    /// Either a single value or a collection.
+    /// Either a scalar or a collection.
     Either(&'static Shape, &'static Shape),
-    /// A map with keys that we know.
+    /// A map with a fixed set of keys.
     Object(&'static Table),
-    /// A value that may also be there without saying anything.
+    /// A value that may be null.
     Maybe(&'static Shape),
-    /// A map that is empty when it says nothing.
+    /// A map for which null means empty.
     Plain(&'static Shape),
-    /// Another notation, which a function writes as the shape.
+    /// A value with an alternative notation, which the function converts before it is read.
     Before(fn(Node) -> Node, &'static Shape),
-    /// A map that is put right once it is read.
+    /// A map that the function adjusts after it is read.
     After(&'static Shape, fn(&mut Map, &Base) -> Result<(), String>),
 }
 
-/// What to do with two values of a list that mean the same thing.
+/// How duplicate items in a list are handled.
 #[derive(Clone, Copy)]
 pub(crate) enum Repeat {
-    /// They may both be there.
+    /// Duplicates are allowed.
     Keep,
-    /// The later one takes the place of the earlier one. The function names the thing.
+    /// The later item replaces the earlier one. The function returns an item's identity.
     Drop(fn(&Node) -> String),
-    /// They are joined, as maps are.
+    /// The items are merged like maps.
     Join(fn(&Node) -> String),
-    /// It is an error.
+    /// A duplicate is an error.
     Refuse,
 }
 
-/// The keys of a map.
+/// The schema of a map with a fixed set of keys.
 pub(crate) struct Table {
     pub(crate) keys: &'static [(&'static str, Shape)],
-    /// Keys that must be there.
+    /// The required keys.
     pub(crate) needs: &'static [&'static str],
-    /// What a key that is not there stands for.
+    /// The default values of absent keys.
     pub(crate) usual: &'static [(&'static str, &'static str)],
     pub(crate) merge: Merge,
 }
 
-/// What a later file's map does to an earlier one.
+/// How a later file's map is merged over an earlier one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Merge {
-    /// They are joined key by key.
+    /// The maps are merged key by key.
     Keys,
-    /// The later one counts alone.
+    /// The later map replaces the earlier one.
     Whole,
-    /// The later one counts alone when both name a driver, and not the same.
+    /// The later map replaces the earlier one if they name different drivers.
     Driver,
 }
 
@@ -119,7 +123,7 @@ impl Table {
     }
 }
 
-/// The names of the shapes, for tables to be read at a glance.
+/// Short names for common schemas, to keep the tables readable.
 mod words {
     use super::{Repeat, Shape, identity};
     use crate::value;
@@ -137,11 +141,11 @@ mod words {
     pub(super) const MODE: Shape = Shape::Scalar(&value::MODE);
     pub(super) const COUNT: Shape = Shape::Scalar(&value::COUNT);
 
-    /// A list in which a text counts once.
+    /// A list of strings with duplicates removed.
     pub(super) const SET: Shape = Shape::List(&TEXT, Repeat::Drop(identity::word));
-    /// The same, where one text needs no list.
+    /// Like `SET`, but a single string is also accepted.
     pub(super) const SETS: Shape = Shape::Several(&TEXT, Repeat::Drop(identity::word));
     pub(super) const LIST: Shape = Shape::List(&TEXT, Repeat::Keep);
-    /// A list in which no text may be twice, not even from two files.
+    /// A list in which a duplicate is an error, even across files.
     pub(super) const UNIQUE: Shape = Shape::List(&TEXT, Repeat::Refuse);
 }

@@ -1,4 +1,5 @@
-//! The short forms of things: a text that says in one line what a map says in several. Each becomes the map, or several of them.
+//! Expands Compose's short syntax. Each one-line string becomes one or more maps in the long
+//! syntax.
 
 mod mount;
 mod port;
@@ -8,10 +9,10 @@ use serde_json::{Value as Json, json};
 pub(crate) use mount::mount;
 pub(crate) use port::port;
 
-/// Reads a short form. What is wrong with it is said so that it can follow its path.
+/// A function that expands short syntax. Its error message is shown after the value's path.
 pub(crate) type Expand = fn(&str) -> Result<Vec<Json>, String>;
 
-/// A form that is one field of the map.
+/// Defines expanders for short forms that set a single field of the map.
 macro_rules! field {
     ($($(#[$about:meta])* $name:ident: $field:literal,)*) => {$(
         $(#[$about])*
@@ -34,24 +35,24 @@ field! {
     gpus: "count",
 }
 
-/// `host[:container[:permissions]]`, or the name of a device that a driver knows.
+/// Expands `host[:container[:permissions]]`, or a CDI device name.
 pub(crate) fn device(text: &str) -> Result<Vec<Json>, String> {
     let parts: Vec<&str> = text.split(':').collect();
     let (source, target, permissions) = match *parts.as_slice() {
         [source] => (source, source, "rwm"),
         [source, target] => (source, target, "rwm"),
         [source, target, permissions] => (source, target, permissions),
-        _ => return Err(format!("\"{text}\" has more than three parts")),
+        _ => return Err(format!("\"{text}\" has too many colons")),
     };
     let target = if target.is_empty() { source } else { target };
     Ok(vec![json!({ "source": source, "target": target, "permissions": permissions })])
 }
 
-/// `name=address` or `name:address`. A name may have several addresses.
+/// Expands `name=address` or `name:address`. A name may have several comma-separated addresses.
 pub(crate) fn host(text: &str) -> Result<Vec<Json>, String> {
     let (name, addresses) = text.split_once('=').or_else(|| text.split_once(':')).ok_or_else(|| format!("\"{text}\" has no address"))?;
     if name.is_empty() || name.contains(':') {
-        return Err(format!("\"{name}\" is no name of a host"));
+        return Err(format!("\"{name}\" is not a valid hostname"));
     }
     let bare = |address: &str| address.strip_prefix('[').and_then(|address| address.strip_suffix(']')).unwrap_or(address).to_owned();
     Ok(addresses.split(',').map(|address| json!({ "name": name, "address": bare(address) })).collect())

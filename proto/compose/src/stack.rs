@@ -1,6 +1,9 @@
-//! What a cluster makes of a project: services, networks, secrets and configs, all under names of their own. What it has no use for is said, and
-//! what it cannot do is a problem with its place; nothing is left out in silence. Called by the `cluster` command; the managers compare the
-//! result with what there is.
+//! Converts a Compose project into cluster objects: services, networks, secrets and configs, named
+//! after the project.
+//!
+//! Settings that have no effect in a cluster produce a note, and unsupported ones produce an error
+//! with a source location. The `cluster` command runs the conversion, and the managers compare the
+//! result with the current state.
 
 mod bind;
 mod build;
@@ -25,98 +28,99 @@ use crate::load::Loaded;
 use crate::model::{Build, Service};
 use crate::problem::{Problem, Problems};
 
-/// A project as objects of a cluster.
+/// A project converted to cluster objects.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Stack {
-    /// Its name.
+    /// The stack's name.
     pub name: String,
-    /// The networks that it makes.
+    /// The networks to create.
     pub networks: Vec<NetworkSpec>,
-    /// Its services.
+    /// The services.
     pub services: Vec<StackService>,
-    /// The secrets and configs that it writes.
+    /// The secrets and configs to write.
     pub values: Vec<StackValue>,
-    /// What its author should know.
+    /// Notes for the user.
     pub notes: Vec<Problem>,
 }
 
-/// A service, with its networks by name.
+/// A service, with its networks identified by name.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct StackService {
-    /// Its key in the file.
+    /// The service's key in the Compose file.
     pub key: String,
-    /// Its spec, without networks.
+    /// The spec, without networks.
     pub spec: ServiceSpec,
-    /// Its networks.
+    /// The network attachments.
     pub networks: Vec<NamedAttachment>,
-    /// Whether the files leave the number of its tasks to others.
+    /// Whether the files set no replica count, so that the current count is kept.
     pub keeps_scale: bool,
-    /// How its image is made, when that is not to be had elsewhere.
+    /// How to build the image, if the service has a `build` section.
     pub build: Option<StackBuild>,
 }
 
-/// How the image of a service is made.
+/// How the image of a service is built.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct StackBuild {
-    /// What the files say of it.
+    /// The `build` section.
     pub build: Build,
-    /// What its commands may ask for, by name. It goes nowhere else.
+    /// The build secrets by ID. They are passed only to the build.
     pub secrets: BTreeMap<String, Vec<u8>>,
 }
 
 /// A secret or config.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StackValue {
-    /// Which of them.
+    /// Whether this is a secret or a config.
     pub kind: ValueKind,
-    /// Its name in the cluster.
+    /// The name in the cluster.
     pub name: String,
-    /// Its labels.
+    /// The labels.
     pub labels: BTreeMap<String, String>,
-    /// Whether it is filled in for each task.
+    /// Whether the content is a template that is rendered for each task.
     pub is_template: bool,
-    /// Its content.
+    /// The content.
     pub data: Vec<u8>,
-    /// The volume that begins with it. When that is there already, it keeps its files.
+    /// The volume that this content initializes. An existing volume keeps its files.
     pub volume: Option<String>,
 }
 
-/// What is at a path of the user's host.
+/// The entry at a path on the user's machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Found {
-    /// Nothing.
+    /// The path does not exist.
     Nothing,
-    /// A file, and whether it can be run.
+    /// A file's contents, and whether it is executable.
     File(Vec<u8>, bool),
-    /// A folder.
+    /// A directory.
     Folder,
 }
 
-/// Most bytes of files that one service takes along.
+/// The maximum total size of the local files that one service uploads.
 pub const MOST_BYTES: usize = 8 << 20;
 
-/// Looks at files that the project brings along. They may hold anything, so they are no text.
+/// Reads the local files that a project refers to. They may be binary.
 pub trait Luggage {
-    /// What is there.
+    /// Returns the entry at `path`.
     ///
     /// # Errors
     ///
-    /// Why it cannot be read.
+    /// Returns the reason if the path cannot be read.
     fn look(&self, path: &str) -> Result<Found, String>;
 
-    /// A folder as a tar. A plain one has neither owners nor times, so that the same files are the same bytes for everybody.
+    /// Archives a directory as a tar. With `is_plain`, owners and timestamps are omitted, so that
+    /// the same files produce the same bytes on any machine.
     ///
     /// # Errors
     ///
-    /// Why it cannot be read, or that it has more than [`MOST_BYTES`].
+    /// Fails if the directory cannot be read or is larger than [`MAX_UPLOAD_BYTES`].
     fn pack(&self, folder: &str, is_plain: bool) -> Result<Vec<u8>, String>;
 }
 
-/// Makes the objects.
+/// Converts a project to a stack.
 ///
 /// # Errors
 ///
-/// All that a cluster cannot do, with its place in the files.
+/// Returns every setting that the cluster does not support, with its source location.
 pub fn stack(loaded: &Loaded, luggage: &dyn Luggage) -> Result<Stack, Problems> {
     let mut maker = Maker { loaded, luggage, stack: Stack { name: loaded.project.name.clone(), ..Stack::default() }, problems: Vec::new() };
     maker.networks();
@@ -125,7 +129,7 @@ pub fn stack(loaded: &Loaded, luggage: &dyn Luggage) -> Result<Stack, Problems> 
         maker.service(key, service);
     }
     maker.clashes();
-    // What holds for many services is said once.
+    // A note that applies to several services is shown only once.
     let mut said = BTreeSet::new();
     maker.stack.notes.retain(|note| said.insert(note.what.clone()));
     if maker.problems.is_empty() { Ok(maker.stack) } else { Err(Problems::sorted(maker.problems)) }
@@ -183,25 +187,25 @@ impl Maker<'_> {
         self.stack.services.push(StackService { key: key.to_owned(), spec, networks, keeps_scale, build });
     }
 
-    /// What a service is called in the cluster.
+    /// Returns a service's name in the cluster.
     fn name(&self, key: &str) -> String {
         label(&format!("{}-{key}", self.loaded.project.name))
     }
 
-    /// Two keys may come to one name: `web_1` and `web-1`.
+    /// Reports keys that map to the same name, such as `web_1` and `web-1`.
     fn clashes(&mut self) {
         let mut keys: BTreeMap<String, String> = BTreeMap::new();
         let services: Vec<(String, String)> =
             self.stack.services.iter().map(|service| (service.key.clone(), service.spec.name.clone())).collect();
         for (key, name) in services {
             if let Some(other) = keys.insert(name.clone(), key.clone()) {
-                self.problem(&format!("services.{key}"), format!("{key} and {other} are both {name} in the cluster"), "rename one of them");
+                self.problem(&format!("services.{key}"), format!("the services {key} and {other} would both be named {name} in the cluster"), "rename one of them");
             }
         }
     }
 }
 
-/// Services and networks have names that DNS takes: `My_App` is `my-app`.
+/// Converts a name to a DNS label, as services and networks require: `My_App` becomes `my-app`.
 fn label(text: &str) -> String {
     let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' };
     let label: String = text.chars().take(limits::NAME_CHARACTERS).map(plain).collect();

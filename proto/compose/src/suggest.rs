@@ -1,9 +1,9 @@
-//! What was perhaps meant by a name that does not exist.
+//! "Did you mean" suggestions for names that do not exist.
 
-/// Below this likeness (Jaro-Winkler) nothing is suggested.
+/// The minimum Jaro-Winkler similarity of a suggestion.
 const LIKE: f64 = 0.8;
 
-/// `did you mean "x"?`, when a known name is near.
+/// Returns `did you mean "x"?` if a known name is similar to `word`.
 pub(crate) fn name<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<String> {
     let likeness = |known: &str| strsim::jaro_winkler(&word.to_lowercase(), &known.to_lowercase());
     let all = known.into_iter().map(|known| (likeness(known), known)).filter(|(like, _)| *like >= LIKE);

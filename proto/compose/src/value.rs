@@ -1,4 +1,5 @@
-//! The grammars of single values: sizes, durations, numbers, command lines. Each says what it would have accepted.
+//! Parsers for scalar values: sizes, durations, numbers and command lines. Each type has a
+//! description and a hint for error messages.
 
 mod period;
 mod size;
@@ -11,52 +12,52 @@ pub use period::Period;
 pub use size::{Bytes, Mode};
 pub(crate) use words::words;
 
-/// What a scalar may be, and how its text is read.
+/// A scalar type and its parser.
 pub(crate) struct Kind {
-    /// What people call it.
+    /// The type's description in error messages, with its article.
     pub(crate) noun: &'static str,
-    /// An example of it.
+    /// The hint shown with an error.
     pub(crate) example: &'static str,
-    /// The value in its one form, when it is one.
+    /// Converts a value to its canonical form. Returns `None` if it is invalid.
     pub(crate) read: fn(&Value) -> Option<Value>,
 }
 
-/// Text, and nothing that YAML takes for something else.
-pub(crate) const TEXT: Kind = Kind { noun: "text", example: "quotes make text of it", read: |value| text(value).map(Value::Text) };
-/// Text or a number.
+/// A string. Values that YAML parses as another type are rejected.
+pub(crate) const TEXT: Kind = Kind { noun: "a string", example: "put the value in quotes", read: |value| text(value).map(Value::Text) };
+/// A string or a number.
 pub(crate) const WORD: Kind =
-    Kind { noun: "text or number", example: "quotes make text of it", read: |value| word(value).map(Value::Text) };
-/// Any single value.
+    Kind { noun: "a string or a number", example: "put the value in quotes", read: |value| word(value).map(Value::Text) };
+/// Any scalar.
 pub(crate) const SINGLE: Kind =
-    Kind { noun: "single value", example: "text, a number, true or false", read: |value| printed(value).map(Value::Text) };
-/// True or false. Also the words that YAML 1.1 knew.
-pub(crate) const FLAG: Kind = Kind { noun: "truth value", example: "true or false", read: flag };
-/// A number without a point.
-pub(crate) const WHOLE: Kind = Kind { noun: "whole number", example: "such as 3", read: |value| whole(value).map(Value::Int) };
-/// A port of a container.
+    Kind { noun: "a scalar", example: "use a string, a number, true or false", read: |value| printed(value).map(Value::Text) };
+/// A boolean, including the YAML 1.1 spellings such as `yes` and `on`.
+pub(crate) const FLAG: Kind = Kind { noun: "a boolean", example: "use true or false", read: flag };
+/// An integer.
+pub(crate) const WHOLE: Kind = Kind { noun: "an integer", example: "such as 3", read: |value| whole(value).map(Value::Int) };
+/// A container port.
 pub(crate) const PORT: Kind = Kind {
-    noun: "port",
-    example: "a number up to 65535",
+    noun: "a port",
+    example: "use a number up to 65535",
     read: |value| whole(value).filter(|port| (0..=65535).contains(port)).map(Value::Int),
 };
 /// Any number.
-pub(crate) const NUMBER: Kind = Kind { noun: "number", example: "such as 0.5", read: decimal };
+pub(crate) const NUMBER: Kind = Kind { noun: "a number", example: "such as 0.5", read: decimal };
 /// An amount of memory.
-pub(crate) const SIZE: Kind = Kind { noun: "size", example: "such as 512m or 1.5g", read: size::read };
+pub(crate) const SIZE: Kind = Kind { noun: "a size", example: "such as 512m or 1.5g", read: size::read };
 /// An amount of memory, or -1 for no limit.
-pub(crate) const LIMIT: Kind = Kind { noun: "size", example: "such as 512m, or -1 for no limit", read: size::read_limit };
-/// A length of time.
-pub(crate) const PERIOD: Kind = Kind { noun: "duration", example: "such as 30s or 1m30s", read: period::read };
-/// The permissions of a file.
-pub(crate) const MODE: Kind = Kind { noun: "file mode", example: "such as 0440", read: size::read_mode };
-/// How many devices.
-pub(crate) const COUNT: Kind = Kind { noun: "number of devices", example: "a whole number or all", read: count };
+pub(crate) const LIMIT: Kind = Kind { noun: "a size", example: "such as 512m, or -1 for no limit", read: size::read_limit };
+/// A duration.
+pub(crate) const PERIOD: Kind = Kind { noun: "a duration", example: "such as 30s or 1m30s", read: period::read };
+/// A file mode.
+pub(crate) const MODE: Kind = Kind { noun: "a file mode", example: "such as 0440", read: size::read_mode };
+/// A number of devices.
+pub(crate) const COUNT: Kind = Kind { noun: "a number of devices", example: "use an integer or all", read: count };
 
 fn text(value: &Value) -> Option<String> {
     if let Value::Text(text) = value { Some(text.clone()) } else { None }
 }
 
-/// Text and numbers as Go prints them.
+/// Formats a string or a number as Go does.
 pub(crate) fn word(value: &Value) -> Option<String> {
     match value {
         Value::Text(text) => Some(text.clone()),
@@ -66,7 +67,7 @@ pub(crate) fn word(value: &Value) -> Option<String> {
     }
 }
 
-/// Any scalar but a date, as Go prints it.
+/// Formats any scalar except a date as Go does.
 pub(crate) fn printed(value: &Value) -> Option<String> {
     if let Value::Flag(flag) = value { Some(flag.to_string()) } else { word(value) }
 }

@@ -1,33 +1,36 @@
-//! Puts the values of variables into text: `$NAME`, `${NAME}` with its six operators, and `$$` for a dollar.
+//! Variable interpolation: `$NAME`, `${NAME}` with its six operators, and `$$` for a literal dollar
+//! sign.
 //!
-//! A value is never looked through again, so a password may hold a dollar. Where the values come from is the caller's business.
+//! Substituted values are not interpolated again, so a password may contain a dollar sign. The
+//! caller supplies the values.
 
 use std::collections::BTreeSet;
 
-/// The most that all texts of a project may grow to, in bytes: variables can name variables, each some times as long as the one before.
+/// The limit on the total substituted text in a project. Variables can refer to other variables, so
+/// growth can be exponential.
 const MOST_BYTES: usize = 64 << 20;
-/// The most defaults within defaults.
+/// The maximum nesting depth of default values.
 const MOST_LEVELS: usize = 50;
 
-/// Why a text has no value.
+/// An interpolation error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// What begins here is no variable.
+    /// Invalid syntax. Holds the text from the start of the expression.
     Format(String),
-    /// `${NAME:?reason}` without a value.
+    /// The variable of a `${NAME:?reason}` expression has no value.
     Missing { name: String, reason: String },
-    /// Too long, or too deep.
+    /// The size or nesting limit was exceeded.
     Limit,
 }
 
-/// Fills texts of one project.
+/// Interpolates the strings of one project.
 pub(crate) struct Filler {
-    /// The variables without a value that became nothing.
+    /// The unset variables that were replaced with an empty string.
     pub(crate) unset: BTreeSet<String>,
     room: usize,
 }
 
-/// Knows the values of variables.
+/// Returns the value of a variable, if it is set.
 pub(crate) type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 impl Default for Filler {
@@ -37,7 +40,7 @@ impl Default for Filler {
 }
 
 impl Filler {
-    /// The text with the values of its variables.
+    /// Returns `text` with its variables substituted.
     pub(crate) fn fill(&mut self, text: &str, lookup: Lookup<'_>) -> Result<String, Fault> {
         self.level(text, lookup, 0)
     }
@@ -72,7 +75,7 @@ impl Filler {
         })
     }
 
-    /// What stands behind `${`: its value, and the text after its end.
+    /// Evaluates the expression after `${`. Returns its value and the text after the closing brace.
     fn braced<'t>(&mut self, text: &'t str, lookup: Lookup<'_>, level: usize) -> Result<(String, &'t str), Fault> {
         let name = name(text);
         let behind = text.get(name.len()..).unwrap_or_default();
@@ -91,7 +94,7 @@ impl Filler {
         if level == MOST_LEVELS {
             return Err(Fault::Limit);
         }
-        // Compose looks at the operand even when it is not needed.
+        // Compose evaluates the operand even if it is not used.
         let operand = self.level(operand, lookup, level + 1)?;
         let value = lookup(name).filter(|value| !or_empty || !value.is_empty());
         match (kind, value) {
@@ -104,21 +107,22 @@ impl Filler {
     }
 }
 
-/// A fault says where the variable begins.
+/// Adds the text of the expression to a syntax error that has none yet.
 fn whole(fault: Fault, variable: &str) -> Fault {
     let line = variable.lines().next().unwrap_or_default();
     if fault == Fault::Format(String::new()) { Fault::Format(line.to_owned()) } else { fault }
 }
 
-/// The name at the beginning of a text.
+/// Returns the variable name at the start of `text`.
 fn name(text: &str) -> &str {
     let end = text.find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').unwrap_or(text.len());
     let name = text.get(..end).unwrap_or_default();
     if name.starts_with(|first: char| first.is_ascii_digit()) { "" } else { name }
 }
 
-/// Where the brace is that ends an operand. It is in the same line; braces within are counted. When they do not match, it is the last one, and
-/// what follows a brace that opens is not looked at: so Compose reads `${A:-{}}` as `{}`.
+/// Returns the offset of the brace that closes an operand, which must be on the same line. Nested
+/// braces are counted, and if they are unbalanced the last one is used. The character after an
+/// opening brace is skipped, which is how Compose evaluates `${A:-{}}` to `{}`.
 fn end(operand: &str) -> Option<usize> {
     let line = operand.split('\n').next().unwrap_or_default();
     let last = line.rfind('}')?;

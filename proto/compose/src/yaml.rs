@@ -1,6 +1,7 @@
-//! Reads the documents of a YAML file into nodes that know their places: anchors, merge keys and tags are done with here.
+//! Parses a YAML file into nodes with source locations, resolving anchors, merge keys and tags.
 //!
-//! What an alias stands for is copied, so the size and the depth of what comes out are limited, not only those of the file.
+//! Aliases are expanded by copying, so the size and depth limits apply to the result and not only
+//! to the file.
 
 mod scalar;
 
@@ -15,12 +16,13 @@ use crate::report::Report;
 
 pub(crate) use scalar::{is_text, number};
 
-/// The most values that one document may have, as Compose counts them.
+/// The maximum number of values in one document, counted as Compose counts them.
 const MOST_VALUES: usize = 100_000;
-/// The most levels of maps and lists.
+/// The maximum nesting depth of maps and lists.
 const MOST_LEVELS: usize = 100;
 
-/// The documents of a file. What can be read in spite of a problem is read; a file that is no YAML has no documents.
+/// Parses the documents of a file, continuing after recoverable errors. Returns `None` after a
+/// syntax error or an exceeded limit.
 pub(crate) fn documents(source: &Arc<Source>, report: &mut Report) -> Option<Vec<Node>> {
     let mut reader = Reader { events: Parser::new_from_str(&source.text), source, anchors: BTreeMap::new(), values: 0, report };
     match reader.stream() {
@@ -32,7 +34,7 @@ pub(crate) fn documents(source: &Arc<Source>, report: &mut Report) -> Option<Vec
     }
 }
 
-/// A node, and how many levels it has.
+/// A node and its depth.
 type Tree = (Node, usize);
 
 struct Reader<'a> {
@@ -62,14 +64,14 @@ impl<'a> Reader<'a> {
     fn next(&mut self) -> Result<(Event<'a>, Span), Box<Problem>> {
         let event = self.events.next_event().unwrap_or_else(|| Ok((Event::StreamEnd, Span::default())));
         event
-            .map_err(|fault: ScanError| Box::new(Problem::new(format!("this is no YAML: {}", fault.info())).at(self.mark(*fault.marker()))))
+            .map_err(|fault: ScanError| Box::new(Problem::new(format!("invalid YAML: {}", fault.info())).at(self.mark(*fault.marker()))))
     }
 
     fn node(&mut self, event: Event<'a>, span: Span, level: usize) -> Result<Tree, Box<Problem>> {
         let place = self.place(span);
         self.values += 1;
         if self.values > MOST_VALUES || level > MOST_LEVELS {
-            return Err(Box::new(Problem::new(format!("more than {MOST_VALUES} values or {MOST_LEVELS} levels")).at(place)));
+            return Err(Box::new(Problem::new(format!("the document is too large (limit: {MOST_VALUES} values, {MOST_LEVELS} levels)")).at(place)));
         }
         let mut written = None;
         let (value, depth, anchor, tag) = match event {
@@ -90,7 +92,7 @@ impl<'a> Reader<'a> {
             _ => return Err(Box::new(Problem::new("a value is missing").at(place))),
         };
         let effect = effect(tag.as_deref());
-        // What takes a value away says nothing itself.
+        // The value after a `!reset` tag is ignored.
         let value = if effect == Effect::Remove { Value::Null } else { value };
         let node = Node { effect, written, ..Node::new(value, place) };
         if anchor > 0 {
@@ -101,11 +103,11 @@ impl<'a> Reader<'a> {
 
     fn alias(&mut self, anchor: usize, place: Place, level: usize) -> Result<Tree, Box<Problem>> {
         let Some((node, depth)) = self.anchors.get(&anchor).cloned() else {
-            return Err(Box::new(Problem::new("the anchor of this alias does not end before it").at(place)));
+            return Err(Box::new(Problem::new("this alias refers to an anchor that is not completely defined before it").at(place)));
         };
         self.values += node.size();
         if self.values > MOST_VALUES || level + depth > MOST_LEVELS {
-            let what = format!("this alias makes more than {MOST_VALUES} values or {MOST_LEVELS} levels of the file");
+            let what = format!("this alias expands to too much data (limit: {MOST_VALUES} values, {MOST_LEVELS} levels)");
             return Err(Box::new(Problem::new(what).at(place)));
         }
         Ok((node, depth))
@@ -147,18 +149,19 @@ impl<'a> Reader<'a> {
         Ok((map, deepest))
     }
 
-    /// The text of a key. What YAML takes for a number or a truth value is no key.
+    /// Returns the text of a key. Reports a key that YAML parses as a number or a boolean.
     fn name(&mut self, key: &Node, written: String) -> String {
         if let Some(text) = key.text() {
             return text.to_owned();
         }
-        let what = if written.is_empty() { "a key must be text".to_owned() } else { format!("the key {written} is no text") };
-        let help = Some(format!("write it in quotes: \"{written}\"")).filter(|_| !written.is_empty());
+        let what = if written.is_empty() { "a key must be a string".to_owned() } else { format!("the key {written} is not a string") };
+        let help = Some(format!("put it in quotes: \"{written}\"")).filter(|_| !written.is_empty());
         self.report.problem(Problem::new(what).at(key.place.clone()).help(help));
         written
     }
 
-    /// `<<`: takes over what the map does not say itself. Of several maps, an earlier one comes first.
+    /// Applies a `<<` merge key, adding the entries that the map does not have. In a list of maps,
+    /// earlier ones take precedence.
     fn merge(&mut self, map: &mut Map, merged: Node) {
         let place = merged.at();
         match merged.value {
@@ -167,7 +170,7 @@ impl<'a> Reader<'a> {
                 *map = other;
             }
             Value::List(maps) if maps.iter().all(|node| node.map().is_some()) => maps.into_iter().for_each(|node| self.merge(map, node)),
-            _ => self.report.problem(Problem::new("only maps can be merged").at(place).help("<<: *name, or <<: [*one, *two]".to_owned())),
+            _ => self.report.problem(Problem::new("only maps can be merged").at(place).help("use <<: *name or <<: [*one, *two]".to_owned())),
         }
     }
 
@@ -195,5 +198,5 @@ fn effect(tag: Option<&Tag>) -> Effect {
 
 fn twice(key: &Place, earlier: &Node) -> Problem {
     let line = earlier.key.as_ref().map_or(0, |key| key.line);
-    Problem::new("this key is there twice").at(key.clone()).help(format!("the other one is in line {line}"))
+    Problem::new("duplicate key").at(key.clone()).help(format!("first defined on line {line}"))
 }

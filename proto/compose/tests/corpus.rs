@@ -1,8 +1,9 @@
-//! Loads whole projects and compares the results with Docker Compose's.
+//! Loads complete projects and compares the results with those of Docker Compose.
 //!
-//! The projects are in `tests/cases`, unless `COMPOSE_CORPUS` names a directory with the same layout.
+//! The projects are in `tests/cases`, unless `COMPOSE_CORPUS` names a directory with the same
+//! layout.
 
-#![expect(clippy::print_stdout, clippy::expect_used, reason = "a check that counts, and that has failed when it cannot look")]
+#![expect(clippy::print_stdout, clippy::expect_used, reason = "this test prints statistics, and fails if it cannot read the corpus")]
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,7 +16,7 @@ use cluster_decide::validate;
 use cluster_types::{MountKind, Routing, ServiceSpec};
 use serde_json::Value;
 
-/// Sets whose difference is meant: project, set, why.
+/// The cases that intentionally differ from Compose: project, case and reason.
 const MEANT: &[(&str, &str, &str)] = &[];
 
 fn corpus() -> PathBuf {
@@ -34,7 +35,7 @@ struct Set {
 }
 
 fn sets() -> Vec<Set> {
-    let table = fs::read_to_string(corpus().join("sets.tsv")).expect("the corpus has a table");
+    let table = fs::read_to_string(corpus().join("sets.tsv")).expect("the corpus should contain sets.tsv");
     let words = |text: &str| text.split_whitespace().map(ToOwned::to_owned).collect::<Vec<_>>();
     let pairs = |text: &str, sign: &str| {
         text.split_whitespace()
@@ -58,7 +59,7 @@ fn sets() -> Vec<Set> {
     table.lines().skip(1).map(row).collect()
 }
 
-/// A project's folder as `/PARENT/PROJECT`, with the files that are to be made first.
+/// A project's directory, with the extra files that its test case creates.
 struct Project<'a> {
     root: PathBuf,
     create: &'a [(String, String)],
@@ -73,7 +74,7 @@ impl Project<'_> {
 impl Folder for Project<'_> {
     fn read(&self, path: &str) -> Result<Option<String>, String> {
         let relative = path.strip_prefix(&format!("{}/", self.path())).unwrap_or(path);
-        // What is copied lies beside the new file, and may be new itself.
+        // The source of a copy is in the same directory, and may itself be a created file.
         let made = self.create.iter().find(|(name, _)| name == relative);
         let path = match made {
             Some((_, from)) if from == "empty" => return Ok(Some(String::new())),
@@ -98,7 +99,7 @@ fn run(set: &Set) -> Result<Loaded, Problems> {
     load(&request, &project)
 }
 
-/// One file that is nowhere.
+/// A file system with a single in-memory file.
 struct Printed(String);
 
 impl Folder for Printed {
@@ -107,7 +108,7 @@ impl Folder for Printed {
     }
 }
 
-/// What is printed as YAML means the same when it is read.
+/// Checks that the printed YAML loads to the same project, and returns the difference if not.
 fn again(loaded: &Loaded) -> Option<String> {
     let request =
         Request { folder: "/".to_owned(), files: vec!["printed.yaml".to_owned()], profiles: vec!["*".to_owned()], ..Request::default() };
@@ -117,7 +118,7 @@ fn again(loaded: &Loaded) -> Option<String> {
     }
 }
 
-/// The first part in which two values differ.
+/// Describes the first difference between two values.
 fn difference(path: &str, ours: &Value, theirs: &Value) -> Option<String> {
     match (ours, theirs) {
         _ if ours == theirs => None,
@@ -128,7 +129,7 @@ fn difference(path: &str, ours: &Value, theirs: &Value) -> Option<String> {
                 .find_map(|key| {
                     difference(&format!("{path}.{key}"), one.get(key).unwrap_or(&Value::Null), other.get(key).unwrap_or(&Value::Null))
                 })
-                .or_else(|| Some(format!("{path}: a key is null and missing")))
+                .or_else(|| Some(format!("{path}: a key is null on one side and missing on the other")))
         }
         (Value::Array(one), Value::Array(other)) if one.len() == other.len() => {
             let mut items = one.iter().zip(other).enumerate();
@@ -151,16 +152,16 @@ fn real_projects_load_as_compose_loads_them() {
                 let ours = loaded.project.to_json().to_string().replace(&root, "/PROJECT").replace(&parent, "/PARENT");
                 let ours = serde_json::from_str(&ours).expect("JSON");
                 let golden = corpus().join("golden").join(&set.project).join(format!("{}.json", set.name));
-                let theirs = serde_json::from_str(&fs::read_to_string(golden).expect("a golden file")).expect("JSON");
+                let theirs = serde_json::from_str(&fs::read_to_string(golden).expect("the golden file should exist")).expect("JSON");
                 difference("", &ours, &theirs).or_else(|| again(&loaded))
             }
             (Err(problems), "ok") => Some(problems.0[0].to_string()),
-            (Ok(_), verdict) => Some(format!("loads, but Compose says: {verdict}")),
+            (Ok(_), verdict) => Some(format!("loaded, but Compose rejects it: {verdict}")),
             (Err(problems), verdict) => {
-                println!("{name}, refused by Compose with: {verdict}\n{problems}\n");
+                println!("{name}, rejected by Compose with: {verdict}\n{problems}\n");
                 refused += 1;
                 let placed = problems.0.iter().all(|problem| problem.place.is_some());
-                if placed { continue } else { Some("refused without a place".to_owned()) }
+                if placed { continue } else { Some("rejected without a source location".to_owned()) }
             }
         };
         match fault {
@@ -169,12 +170,12 @@ fn real_projects_load_as_compose_loads_them() {
             Some(fault) => wrong.push(format!("{name}\n  {fault}")),
         }
     }
-    println!("{equal} equal, {meant} with a difference that is meant, {refused} refused with their place, {} wrong", wrong.len());
+    println!("{equal} equal, {meant} with a known difference, {refused} rejected with a source location, {} wrong", wrong.len());
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     assert!(equal > 0 && refused > 0, "the cases must include accepted and rejected projects");
 }
 
-/// What was left out of the corpus counts as a file with something in it.
+/// Files that were omitted from the corpus are treated as non-empty files.
 impl Luggage for Project<'_> {
     fn look(&self, path: &str) -> Result<Found, String> {
         match fs::metadata(path) {
@@ -188,14 +189,14 @@ impl Luggage for Project<'_> {
     }
 }
 
-/// Each project becomes a stack, or says with its place what a cluster does not have.
+/// Every project converts to a stack, or reports the unsupported features with their locations.
 #[test]
 fn real_projects_become_stacks_or_say_why_not() {
     let (mut stacks, mut sockets, mut reasons) = (0, 0, BTreeMap::<String, (usize, usize)>::new());
     let accepted: Vec<Set> = sets().into_iter().filter(|set| set.verdict == "ok").collect();
     for set in &accepted {
         let project = Project { root: corpus().join(&set.project), create: &set.create };
-        let loaded = run(set).expect("it loads");
+        let loaded = run(set).expect("the project should load");
         match stack(&loaded, &project) {
             Ok(stack) => {
                 assert_eq!(stack.services.len(), loaded.project.services.len(), "{}/{}", set.project, set.name);
@@ -207,7 +208,7 @@ fn real_projects_become_stacks_or_say_why_not() {
             Err(problems) => {
                 let placed = problems.0.iter().all(|problem| problem.place.is_some() && !problem.what.is_empty());
                 assert!(placed, "{}/{}: {problems}", set.project, set.name);
-                // Each reason counts once for a project, whatever it names.
+                // Each reason counts once per project, regardless of the names in it.
                 let words = |problem: &cluster_compose::Problem| match problem.what.split([':', ',']).next().unwrap_or_default() {
                     text if text.ends_with("has no image") => "a service has no image".to_owned(),
                     text => text.to_owned(),
@@ -225,13 +226,14 @@ fn real_projects_become_stacks_or_say_why_not() {
     }
     let mut reasons: Vec<((usize, usize), String)> = reasons.into_iter().map(|(reason, counts)| (counts, reason)).collect();
     reasons.sort_by(|one, other| other.cmp(one));
-    println!("{sockets} stacks mount docker's socket");
-    println!("{stacks} of {} become stacks; the others lack, of which the second number lacks nothing else:", accepted.len());
+    println!("{sockets} stacks mount the Docker socket");
+    println!("{stacks} of {} projects convert; reasons for the others (projects affected, projects with no other reason):", accepted.len());
     reasons.iter().for_each(|((all, alone), reason)| println!("{all:4} {alone:4} {reason}"));
     assert!(stacks > accepted.len() / 4, "{stacks} of {}", accepted.len());
 }
 
-/// What becomes of one label of Traefik's. It has a part in a route when another value of it would give something else.
+/// Classifies how one Traefik label is handled. It is part of a route if changing its value changes
+/// the result.
 fn fate(key: &str, spec: &ServiceSpec, stack: &[&ServiceSpec]) -> &'static str {
     let read = |spec: &ServiceSpec| labels::read(spec, stack, &Routing::default());
     let with =
@@ -239,14 +241,14 @@ fn fate(key: &str, spec: &ServiceSpec, stack: &[&ServiceSpec]) -> &'static str {
     let (given, key) = (read(spec), key.to_lowercase());
     let wrong = validate::service(&ServiceSpec { routes: given.routes.clone(), ..spec.clone() });
     match given.problems.first() {
-        Some(problem) if problem.reason.contains("Traefik 1") => "of a service with labels of version 1: refused with the new lines",
-        Some(_) => "of a service that is refused with a reason",
-        None if wrong.iter().any(|problem| problem.field.starts_with("routes")) => "of a service whose host or password is none: refused",
+        Some(problem) if problem.reason.contains("Traefik v1") => "on a service with Traefik v1 labels: rejected with a suggested replacement",
+        Some(_) => "on a service that is rejected with a reason",
+        None if wrong.iter().any(|problem| problem.field.starts_with("routes")) => "on a service with an invalid host or password: rejected",
         None if given.notes.iter().any(|note| note.contains(&key)) => "named in a note",
-        None if given.routes.is_empty() && !given.notes.is_empty() => "of a service without a route: a note says why",
-        // Any name of a resolver is ours.
+        None if given.routes.is_empty() && !given.notes.is_empty() => "on a service without a route: explained in a note",
+        // Any certificate resolver name is accepted.
         None if key.contains(".tls") || ["false", "7"].iter().any(|value| read(&with(value)) != given) => "part of a route",
-        None => panic!("{key} of {} is dropped in silence", spec.name),
+        None => panic!("{key} of {} is silently dropped", spec.name),
     }
 }
 
@@ -254,7 +256,7 @@ fn fate(key: &str, spec: &ServiceSpec, stack: &[&ServiceSpec]) -> &'static str {
 fn every_label_of_traefik_gives_a_route_or_a_sentence() {
     let mut fates = BTreeMap::<&str, usize>::new();
     for set in sets().iter().filter(|set| set.verdict == "ok") {
-        let specs = run(set).expect("it loads").project.services.into_iter().map(|(name, service)| {
+        let specs = run(set).expect("the project should load").project.services.into_iter().map(|(name, service)| {
             let labels = service.labels.into_iter().chain(service.deploy.unwrap_or_default().labels);
             ServiceSpec { name, labels: labels.filter(|(key, _)| key.starts_with("traefik.")).collect(), ..ServiceSpec::default() }
         });

@@ -1,4 +1,4 @@
-//! The rules of Compose as tables: small files, and what comes of them.
+//! Table-driven tests of Compose's rules: small input files and their expected results.
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -19,7 +19,7 @@ mod rules {
     use cluster_compose::{Folder, Loaded, Problems, Request, load};
     use serde_json::Value;
 
-    /// Files in memory, below `/project` unless their name begins with `/`.
+    /// In-memory files. Relative names are placed in `/project`.
     pub(crate) struct Files(BTreeMap<String, String>);
 
     impl Files {
@@ -35,7 +35,7 @@ mod rules {
         }
     }
 
-    /// Asks for some files in `/project`.
+    /// Returns a request for `files` in `/project`.
     pub(crate) fn request(files: &[&str]) -> Request {
         Request {
             folder: "/project".to_owned(),
@@ -45,7 +45,7 @@ mod rules {
         }
     }
 
-    /// Loads texts, of which later ones override earlier ones.
+    /// Loads `texts` as files, with later ones overriding earlier ones.
     pub(crate) fn layers(texts: &[&str]) -> Result<Loaded, Problems> {
         let names: Vec<String> = (1..=texts.len()).map(|number| format!("{number}.yaml")).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -53,13 +53,13 @@ mod rules {
         load(&request(&names), &Files::new(&files))
     }
 
-    /// A file with one service that says this much, on lines of its own.
+    /// Returns a file with one service that has the given keys, one per line.
     pub(crate) fn service(keys: &str) -> String {
         let lines: Vec<String> = keys.lines().map(|line| format!("    {line}")).collect();
         format!("services:\n  web:\n    image: x\n{}\n", lines.join("\n"))
     }
 
-    /// What is printed of the service of such files, at one key.
+    /// Merges one service from each of `layered`, and returns the printed value of `key`.
     pub(crate) fn printed(layered: &[&str], key: &str) -> Value {
         let texts: Vec<String> = layered.iter().map(|keys| service(keys)).collect();
         let texts: Vec<&str> = texts.iter().map(String::as_str).collect();

@@ -1,4 +1,5 @@
-//! `extends`: a service begins with what another one says, of the same file or of another.
+//! Resolves `extends`: a service inherits the configuration of another service, from the same file
+//! or another one.
 
 use super::{Assembly, Scope};
 use crate::merge::merge;
@@ -8,20 +9,21 @@ use crate::problem::{Place, Problem};
 use crate::shape::SERVICE;
 use crate::suggest;
 
-/// The most services that may extend each other in a row.
+/// The maximum length of a chain of `extends`.
 const LONGEST: usize = 100;
 
-/// Where the services are that can be extended.
+/// A file's services, as candidates for `extends`.
 struct Origin {
     file: String,
     services: Map,
     scope: Scope,
-    /// Whether they were read already. Of another file, only what is extended is looked at.
+    /// Whether the services are already normalized. In another file, only the extended services are
+    /// normalized.
     read: bool,
 }
 
 impl Assembly<'_> {
-    /// Completes the services of a file that was read.
+    /// Resolves `extends` in all services of a normalized file.
     pub(super) fn extend(&mut self, file: &mut Map, path: &str, scope: &Scope) {
         let Some(Value::Map(services)) = file.get("services").map(|node| &node.value) else { return };
         let extending: Vec<String> =
@@ -34,7 +36,7 @@ impl Assembly<'_> {
         }
     }
 
-    /// A service with all that it extends.
+    /// Returns a service merged over everything that it extends.
     fn whole(&mut self, name: &str, origin: &Origin, chain: &mut Vec<(String, String)>) -> Option<Node> {
         let raw = origin.services.get(name)?.clone();
         let mut service = if origin.read { raw } else { self.reader(&origin.scope).read(raw, &SERVICE, &format!("services.{name}")) };
@@ -55,7 +57,7 @@ impl Assembly<'_> {
         }
         let Some(earlier) = self.whole(&base, other, chain) else {
             let help = suggest::name(&base, other.services.keys().map(String::as_str));
-            let what = format!("services.{name} extends the service \"{base}\", which is not in {}", self.disk.name(&other.file));
+            let what = format!("services.{name} extends the service \"{base}\", which is not defined in {}", self.disk.name(&other.file));
             self.report.problem(Problem::new(what).at(extends.at()).help(help).of(&format!("services.{name}.extends")));
             return Some(service);
         };
@@ -63,7 +65,8 @@ impl Assembly<'_> {
         Some(if fits { merge(earlier, service, &SERVICE) } else { service })
     }
 
-    /// Another file's services. Its paths begin at its own folder.
+    /// Loads the services of another file. Their relative paths are resolved against that file's
+    /// directory.
     fn origin(&mut self, file: &str, scope: &Scope, asked: &Place) -> Option<Origin> {
         let documents = self.open(file, Some(asked))?;
         let services = documents.iter().filter_map(|document| document.get("services")?.map()).flatten();
@@ -73,12 +76,12 @@ impl Assembly<'_> {
     }
 }
 
-/// What is wrong with a chain of services that goes on with one more.
+/// Returns an error message if adding `service` to the chain makes it cyclic or too long.
 fn circle(chain: &[(String, String)], file: &str, service: &str) -> Option<String> {
     let known = chain.iter().position(|(other, name)| other == file && name == service);
     if let Some(begin) = known {
         let names: Vec<&str> = chain.iter().skip(begin).map(|(_, name)| name.as_str()).chain([service]).collect();
-        return Some(format!("these services extend each other: {}", names.join(" -> ")));
+        return Some(format!("extends cycle detected: {}", names.join(" -> ")));
     }
-    (chain.len() > LONGEST).then(|| format!("more than {LONGEST} services extend each other"))
+    (chain.len() > LONGEST).then(|| format!("the chain of extends is longer than {LONGEST} services"))
 }

@@ -1,4 +1,5 @@
-//! `include`: other projects' services, networks and so on become part of this one. Each is read with its own folder and variables.
+//! Resolves `include`: imports the services, networks and other resources of other projects. Each
+//! is loaded with its own directory and variables.
 
 use super::{Assembly, Scope};
 use crate::node::{Map, Node, Value};
@@ -6,13 +7,13 @@ use crate::path::parent;
 use crate::problem::Problem;
 use crate::setting::with_files;
 
-/// What an included project gives. Its name and its `x-` keys stay behind.
+/// The sections imported from an included project. Its name and its `x-` keys are not imported.
 const SECTIONS: [&str; 6] = ["services", "networks", "volumes", "secrets", "configs", "models"];
-/// The most projects that may include each other in a row.
+/// The maximum nesting depth of `include`.
 const LONGEST: usize = 50;
 
 impl Assembly<'_> {
-    /// Adds what a file includes.
+    /// Adds the resources of the projects that a file includes.
     pub(super) fn include(&mut self, file: &mut Map, path: &str, scope: &Scope) {
         let Some(includes) = file.remove("include") else { return };
         for include in includes.list() {
@@ -22,7 +23,7 @@ impl Assembly<'_> {
             let files = texts("path");
             let chain: Vec<String> = scope.chain.iter().cloned().chain([path.to_owned()]).collect();
             if chain.len() > LONGEST || files.iter().any(|file| chain.contains(file)) {
-                self.report.problem(Problem::new("these files include each other").at(include.at()).of("include"));
+                self.report.problem(Problem::new("include cycle detected, or includes are nested too deeply").at(include.at()).of("include"));
                 continue;
             }
             let Some(first) = files.first() else { continue };
@@ -48,8 +49,8 @@ impl Assembly<'_> {
                 continue;
             };
             let place = node.at();
-            let what = format!("{section}.{name} is also in an included file, and says something else there");
-            let help = format!("the other one is in {}:{}; an override file may change it", place.source.name, place.line);
+            let what = format!("{section}.{name} conflicts with a different definition in an included file");
+            let help = format!("the other definition is at {}:{}; use an override file to change it", place.source.name, place.line);
             self.report.problem(Problem::new(what).at(own.at()).help(help).of(&format!("{section}.{name}")));
         }
     }

@@ -1,4 +1,5 @@
-//! The name of a project: given, written in a file, or that of its folder.
+//! Determines the project name: from `-p` or `COMPOSE_PROJECT_NAME`, from the files, or from the
+//! project directory.
 
 use super::Assembly;
 use crate::path::last;
@@ -6,26 +7,28 @@ use crate::problem::Problem;
 use crate::setting::Setting;
 
 impl Assembly<'_> {
-    /// The name. One that is given must be right; others are made so.
+    /// Returns the project name. An explicit name must be valid; a name from a file or directory is
+    /// normalized.
     pub(crate) fn name(&mut self, given: Option<&str>, setting: &Setting) -> Option<String> {
         let written = self.written(setting);
         let variable = setting.variables.get("COMPOSE_PROJECT_NAME").map(String::as_str);
         let name = match given.or(variable).filter(|name| !name.is_empty()) {
             Some(name) if normal(name) == name => name.to_owned(),
             Some(name) => {
-                let help = "small letters, digits, - and _, with a letter or digit first".to_owned();
-                self.report.problem(Problem::new(format!("\"{name}\" is no name for a project")).help(help));
+                let help = "use lowercase letters, digits, - and _, starting with a letter or digit".to_owned();
+                self.report.problem(Problem::new(format!("invalid project name \"{name}\"")).help(help));
                 return None;
             }
             None => normal(written.as_deref().unwrap_or_else(|| last(&setting.base.folder))),
         };
         if name.is_empty() {
-            self.report.problem(Problem::new("the project has no name").help("-p gives it one".to_owned()));
+            self.report.problem(Problem::new("the project has no name").help("set one with -p".to_owned()));
         }
         Some(name).filter(|name| !name.is_empty())
     }
 
-    /// The last name that a file gives. All files are opened here, so what is no YAML is found in each.
+    /// Returns the last `name` set in the files. This opens every file, so that YAML syntax errors
+    /// are reported for all of them.
     fn written(&mut self, setting: &Setting) -> Option<String> {
         let mut names = Vec::new();
         for file in &setting.files {
@@ -40,7 +43,7 @@ impl Assembly<'_> {
     }
 }
 
-/// A text with only what a name may have.
+/// Lowercases a name and removes the characters that are not allowed.
 fn normal(text: &str) -> String {
     let allowed = |letter: &char| letter.is_ascii_lowercase() || letter.is_ascii_digit() || "-_".contains(*letter);
     text.to_lowercase().chars().filter(allowed).collect::<String>().trim_start_matches(['-', '_']).to_owned()

@@ -1,14 +1,14 @@
-//! Services that wait for each other never start.
+//! Detects dependency cycles, in which no service could ever start.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Checker;
 
 impl Checker<'_> {
-    /// Finds one circle among the dependencies, if there is any.
+    /// Reports one dependency cycle, if there is any.
     pub(super) fn cycles(&mut self) {
         let services = &self.project.services;
-        // How many dependencies of each service are not yet known to end.
+        // Topological sort: `waiting` counts the unresolved dependencies of each service.
         let needs = |name: &str| {
             services.get(name).into_iter().flat_map(|service| service.depends_on.keys()).filter(|other| services.contains_key(*other))
         };
@@ -26,7 +26,8 @@ impl Checker<'_> {
                 }
             }
         }
-        // Each of the rest depends on another of the rest, so going on from any of them leads into a circle.
+        // Every remaining service depends on another remaining one, so following dependencies from
+        // any of them reaches a cycle.
         let Some(mut name) = waiting.keys().next().copied() else { return };
         let (mut way, mut seen) = (Vec::new(), BTreeSet::new());
         while seen.insert(name) {
@@ -38,7 +39,7 @@ impl Checker<'_> {
         let last = circle.iter().rev().nth(1).copied().unwrap_or(name);
         self.wrong(
             &format!("services.{last}.depends_on.{name}"),
-            format!("these services wait for each other: {}", circle.join(" -> ")),
+            format!("dependency cycle detected: {}", circle.join(" -> ")),
             None,
         );
     }

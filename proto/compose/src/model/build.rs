@@ -1,4 +1,4 @@
-//! How an image is built, and what happens while someone develops it.
+//! The `build` and `develop` sections of a service.
 
 use std::collections::BTreeMap;
 
@@ -34,12 +34,12 @@ model! {
         privileged: bool,
     }
 
-    /// What follows from changes of the source.
+    /// The settings for Compose's watch mode.
     pub struct Develop {
         watch: Vec<Watch>,
     }
 
-    /// What follows from changes of one folder.
+    /// The action to take when files under one path change.
     pub struct Watch {
         target: String,
         include: Vec<String>,

@@ -1,10 +1,10 @@
-//! What a service wants of a cluster.
+//! The `deploy` section of a service.
 
 use super::{Names, model};
 use crate::value::{Bytes, Period};
 
 model! {
-    /// What a service wants of a cluster.
+    /// A service's deployment settings.
     pub struct Deploy {
         mode: String,
         replicas: Option<i64>,
@@ -19,7 +19,7 @@ model! {
         placement: Placement,
     }
 
-    /// How new containers take the place of old ones.
+    /// The settings of a rolling update or rollback.
     pub struct UpdateConfig {
         parallelism: Option<i64>,
         delay: Period,
@@ -29,20 +29,20 @@ model! {
         order: String,
     }
 
-    /// What a container may use, and what is kept for it.
+    /// A container's resource limits and reservations.
     pub struct Resources {
         limits: Option<Limits>,
         reservations: Option<Reservations>,
     }
 
-    /// What a container may use.
+    /// A container's resource limits.
     pub struct Limits {
         cpus: f64,
         memory: Bytes,
         pids: i64,
     }
 
-    /// What is kept for a container.
+    /// A container's resource reservations.
     pub struct Reservations {
         cpus: f64,
         memory: Bytes,
@@ -50,29 +50,29 @@ model! {
         generic_resources: Vec<GenericResource>,
     }
 
-    /// Devices that a driver gives, such as GPUs.
+    /// A request for devices from a driver, such as GPUs.
     pub struct DeviceRequest {
         capabilities: Vec<String>,
         driver: String,
-        /// -1 is all.
+        /// -1 means all devices.
         count: i64,
         device_ids: Vec<String>,
         options: Names,
     }
 
-    /// Something of which nodes have a number.
+    /// A generic resource that nodes advertise.
     pub struct GenericResource {
         discrete_resource_spec: Option<DiscreteResource>,
     }
 
-    /// How many of it.
+    /// An amount of a countable resource.
     pub struct DiscreteResource {
     } always {
         kind: String,
         value: i64,
     }
 
-    /// What to do when a container ends.
+    /// The policy for restarting a container that exits.
     pub struct RestartPolicy {
         condition: String,
         delay: Option<Period>,
@@ -80,14 +80,14 @@ model! {
         window: Option<Period>,
     }
 
-    /// Which nodes will do.
+    /// The rules for choosing nodes.
     pub struct Placement {
         constraints: Vec<String>,
         preferences: Vec<Preference>,
         max_replicas_per_node: i64,
     }
 
-    /// By what the containers are spread.
+    /// A label to spread containers over.
     pub struct Preference {
         spread: String,
     }

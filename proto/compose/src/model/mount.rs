@@ -1,18 +1,18 @@
-//! What a service has in its file system.
+//! The mounts, secrets and configs of a service.
 
 use super::{Names, model};
 use crate::value::{Bytes, Mode};
 
 model! {
-    /// A volume, or something else, at a path of the container.
+    /// A mount in the container.
     pub struct Mount {
         /// `bind`, `volume`, `tmpfs`, `image`, `cluster` or `npipe`.
         #[serde(rename = "type")]
         kind: String,
-        /// A path of the host, or the name of a volume in the project; nothing for a volume without a name.
+        /// A host path or the name of a project volume. Empty for an anonymous volume.
         source: String,
         target: String,
-        /// Whether the files name the path of a bind mount from where they are, so that it is one of the user's host.
+        /// Whether a bind mount's source was a relative path, and so refers to the user's machine.
         #[serde(rename = "#relative", skip_serializing)]
         is_relative: bool,
         read_only: bool,
@@ -23,34 +23,34 @@ model! {
         image: Option<ImageOptions>,
     }
 
-    /// Of a path of the host.
+    /// The options of a bind mount.
     pub struct BindOptions {
         selinux: String,
         propagation: String,
-        /// Whether a folder that is missing is made.
+        /// Whether to create the source directory if it is missing.
         create_host_path: bool,
         recursive: String,
     }
 
-    /// Of a volume.
+    /// The options of a volume mount.
     pub struct VolumeOptions {
         labels: Names,
         nocopy: bool,
         subpath: String,
     }
 
-    /// Of memory.
+    /// The options of a tmpfs mount.
     pub struct TmpfsOptions {
         size: Bytes,
         mode: u32,
     }
 
-    /// Of an image.
+    /// The options of an image mount.
     pub struct ImageOptions {
         subpath: String,
     }
 
-    /// A secret or a config of the project as a file of the container.
+    /// A reference to a project secret or config, mounted as a file.
     pub struct FileReference {
         source: String,
         target: String,

@@ -1,4 +1,4 @@
-//! A service.
+//! The model of a service.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,7 +9,7 @@ use super::{Build, Deploy, Develop, DeviceRequest, FileReference, Mount, Names, 
 use crate::value::{Bytes, Period};
 
 model! {
-    /// A service: what its containers run, and with what around them.
+    /// A service definition.
     pub struct Service {
         profiles: Vec<String>,
         annotations: Names,
@@ -33,7 +33,7 @@ model! {
         configs: Vec<FileReference>,
         container_name: String,
         credential_spec: Option<CredentialSpec>,
-        /// Also what follows from `links`, `volumes_from` and shared namespaces.
+        /// Includes the dependencies implied by `links`, `volumes_from` and shared namespaces.
         depends_on: BTreeMap<String, Dependency>,
         deploy: Option<Deploy>,
         device_cgroup_rules: Vec<String>,
@@ -43,9 +43,9 @@ model! {
         dns_search: Vec<String>,
         domainname: String,
         provider: Option<Provider>,
-        /// All variables, also those of `env_file`.
+        /// All environment variables, including those from `env_file`.
         environment: Variables,
-        /// The files whose variables are in `environment`.
+        /// The files whose variables were added to `environment`.
         #[serde(skip_serializing)]
         env_file: Vec<EnvFile>,
         expose: Vec<String>,
@@ -59,9 +59,9 @@ model! {
         init: Option<bool>,
         ipc: String,
         isolation: String,
-        /// All labels, also those of `label_file`.
+        /// All labels, including those from `label_file`.
         labels: Names,
-        /// The files whose labels are in `labels`.
+        /// The files whose labels were added to `labels`.
         #[serde(skip_serializing)]
         label_file: Vec<String>,
         links: Vec<String>,
@@ -73,7 +73,7 @@ model! {
         mac_address: String,
         models: BTreeMap<String, Option<ModelReference>>,
         network_mode: String,
-        /// `default` is there when the file names no network.
+        /// Contains `default` if the file lists no network.
         networks: BTreeMap<String, Option<Attachment>>,
         oom_kill_disable: bool,
         oom_score_adj: i64,
@@ -108,13 +108,13 @@ model! {
         post_start: Vec<Hook>,
         pre_stop: Vec<Hook>,
     } always {
-        /// An empty list is another thing than none: it clears what the image says.
+        /// An empty list differs from `None`: it clears the image's command.
         command: Option<Vec<String>>,
-        /// As `command`.
+        /// An empty list differs from `None`, as for `command`.
         entrypoint: Option<Vec<String>>,
     }
 
-    /// When a service may start.
+    /// A dependency on another service.
     pub struct Dependency {
         /// `service_started`, `service_healthy` or `service_completed_successfully`.
         condition: String,
@@ -123,16 +123,16 @@ model! {
         required: bool,
     }
 
-    /// A file with variables.
+    /// A file of environment variables.
     pub struct EnvFile {
         path: String,
         required: bool,
         format: String,
     }
 
-    /// How to find out whether a container is well. What is missing the image says.
+    /// A health check. Unset fields are inherited from the image.
     pub struct Healthcheck {
-        /// Begins with `CMD`, `CMD-SHELL` or `NONE`.
+        /// Starts with `CMD`, `CMD-SHELL` or `NONE`.
         test: Vec<String>,
         timeout: Option<Period>,
         interval: Option<Period>,
@@ -142,13 +142,13 @@ model! {
         disable: bool,
     }
 
-    /// Where the output goes.
+    /// The logging configuration.
     pub struct Logging {
         driver: String,
         options: Names,
     }
 
-    /// What a service has in a network.
+    /// A service's settings on one network.
     pub struct Attachment {
         aliases: Vec<String>,
         driver_opts: Names,
@@ -161,32 +161,32 @@ model! {
         priority: i64,
     }
 
-    /// A port of the container, and where it is to be reached.
+    /// A published port.
     pub struct Port {
         name: String,
         mode: String,
         host_ip: String,
         target: u16,
-        /// A port of the host, a range of which any free one will do, or nothing for any free one at all.
+        /// A host port, a range from which any free port is chosen, or empty for any free port.
         published: String,
         protocol: String,
         app_protocol: String,
     }
 
-    /// A device of the host.
+    /// A host device.
     pub struct Device {
         source: String,
         target: String,
         permissions: String,
     }
 
-    /// The variables that tell a service of a model.
+    /// The environment variables that pass a model's endpoint and name to a service.
     pub struct ModelReference {
         endpoint_var: String,
         model_var: String,
     }
 
-    /// A command that is run in the container when it has started, or before it stops.
+    /// A command that runs in the container after it starts or before it stops.
     pub struct Hook {
         user: String,
         privileged: bool,
@@ -203,14 +203,14 @@ model! {
         options: BTreeMap<String, Vec<String>>,
     }
 
-    /// A credential of Windows.
+    /// A Windows credential spec.
     pub struct CredentialSpec {
         config: String,
         file: String,
         registry: String,
     }
 
-    /// Shares and limits of disks.
+    /// Block I/O weights and limits.
     pub struct Blkio {
         weight: i64,
         weight_device: Vec<Weight>,
@@ -220,25 +220,25 @@ model! {
         device_write_iops: Vec<Rate>,
     }
 
-    /// The share of a disk.
+    /// The I/O weight of a block device.
     pub struct Weight {
         path: String,
         weight: i64,
     }
 
-    /// The limit of a disk.
+    /// The I/O rate limit of a block device.
     pub struct Rate {
         path: String,
         rate: Bytes,
     }
 }
 
-/// A name for `/etc/hosts`. It is printed as `name=address`.
+/// An `/etc/hosts` entry. It is printed as `name=address`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 pub struct Host {
-    /// The name.
+    /// The hostname.
     pub name: String,
-    /// Its address, or `host-gateway`.
+    /// The address, or `host-gateway`.
     pub address: String,
 }
 
@@ -254,17 +254,17 @@ impl Serialize for Host {
     }
 }
 
-/// A limit of a process.
+/// A process resource limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Ulimit {
-    /// The same for both.
+    /// One value for both the soft and the hard limit.
     Both(i64),
-    /// Each for itself.
+    /// Separate soft and hard limits.
     Each {
-        /// What holds.
+        /// The limit in effect.
         soft: i64,
-        /// How far the process may raise it.
+        /// The maximum to which the process may raise the soft limit.
         hard: i64,
     },
 }

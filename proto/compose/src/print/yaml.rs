@@ -1,17 +1,18 @@
-//! Writes JSON values as YAML in blocks. Texts that a reader might take for something else get quotes.
+//! Writes JSON values as block-style YAML. Strings that a parser could read as another type are
+//! quoted.
 
 use serde_json::Value;
 
 use crate::yaml::is_text;
 
-/// The text of a map or a list.
+/// Formats a map or a list.
 pub(super) fn print(value: &Value) -> String {
     let mut out = String::new();
     block(value, 0, &mut out);
     out
 }
 
-/// A map or a list, each entry on its own line.
+/// Writes a map or a list, one entry per line.
 fn block(value: &Value, indent: usize, out: &mut String) {
     match value {
         Value::Object(map) => map.iter().for_each(|(key, value)| {
@@ -25,7 +26,7 @@ fn block(value: &Value, indent: usize, out: &mut String) {
             out.push('-');
             let begin = out.len();
             entry(value, indent + 2, out);
-            // A collection begins behind the dash.
+            // A nested collection starts on the same line as the dash.
             if out.get(begin..).is_some_and(|text| text.starts_with('\n')) {
                 out.replace_range(begin..begin + 2 + indent, "");
             }
@@ -34,7 +35,7 @@ fn block(value: &Value, indent: usize, out: &mut String) {
     }
 }
 
-/// What follows a key or a dash.
+/// Writes the value that follows a key or a dash.
 fn entry(value: &Value, indent: usize, out: &mut String) {
     match value {
         Value::Object(map) if map.is_empty() => out.push_str(" {}\n"),
@@ -56,7 +57,7 @@ fn entry(value: &Value, indent: usize, out: &mut String) {
     }
 }
 
-/// Whether a text can stand as it is, line by line.
+/// Returns whether a string can be written as a literal block scalar.
 fn is_lines(text: &str) -> bool {
     let plain = text.chars().all(|letter| letter == '\n' || !letter.is_control()) && !text.contains(['\u{2028}', '\u{2029}', '\u{feff}']);
     text.trim_end().contains('\n') && plain && !text.starts_with([' ', '\n']) && !text.ends_with("\n\n") && !text.ends_with(' ')

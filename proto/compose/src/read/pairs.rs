@@ -1,4 +1,5 @@
-//! Maps from a name to a text: variables, labels, options. Most of them may also be a list of `NAME=text`.
+//! Reads string maps: environment variables, labels and options. Most may also be written as a list
+//! of `NAME=value`.
 
 use super::{Reader, join};
 use crate::node::{Map, Node, Value};
@@ -7,14 +8,14 @@ use crate::shape::Shape;
 use crate::value::{WORD, printed};
 
 impl Reader<'_> {
-    /// Names with their texts. One that has none gets what `missing` says.
+    /// Reads a map or a list of pairs. A name without a value gets `missing`.
     pub(super) fn pairs(&mut self, node: Node, missing: &Value, path: &str) -> Node {
         let pairs: Map = match &node.value {
             Value::Map(map) => map.iter().map(|(name, value)| (name.clone(), self.text(value, missing, &join(path, name)))).collect(),
             Value::List(list) => {
                 list.iter().enumerate().filter_map(|(index, item)| self.pair(item, missing, &format!("{path}[{index}]"))).collect()
             }
-            _ => return self.not(&node, "map", "a map, or a list of NAME=text", path),
+            _ => return self.not(&node, "a map", "use a map, or a list of NAME=value", path),
         };
         node.with(Value::Map(pairs))
     }
@@ -24,21 +25,21 @@ impl Reader<'_> {
         match printed(&value.value) {
             Some(text) => {
                 if let (Value::Int(_) | Value::Float(_), Some(written)) = (&value.value, &value.written) {
-                    let warning = Problem::new(format!("{written} becomes \"{text}\" in {path}")).at(value.at()).of(path);
-                    self.report.warning(warning.help(format!("\"{written}\" in quotes stays as it is")));
+                    let warning = Problem::new(format!("{written} is interpreted as \"{text}\" in {path}")).at(value.at()).of(path);
+                    self.report.warning(warning.help(format!("write \"{written}\" in quotes to keep it unchanged")));
                 }
                 value.with(Value::Text(text))
             }
             None if value.value == Value::Null => value.with(missing.clone()),
-            None => self.not(&value, "text", "quotes make text of it", path),
+            None => self.not(&value, "a string", "put the value in quotes", path),
         }
     }
 
     fn pair(&mut self, item: &Node, missing: &Value, path: &str) -> Option<(String, Node)> {
         let item = self.filled(item.clone(), path);
         let Some(text) = item.text() else {
-            let help = item.map().and_then(intended).unwrap_or_else(|| "quotes make text of it".to_owned());
-            self.not(&item, "NAME=text", &help, path);
+            let help = item.map().and_then(intended).unwrap_or_else(|| "put the value in quotes".to_owned());
+            self.not(&item, "NAME=value", &help, path);
             return None;
         };
         let (name, value) = text.split_once('=').map_or((text, missing.clone()), |(name, value)| (name, Value::Text(value.to_owned())));
@@ -48,7 +49,7 @@ impl Reader<'_> {
         Some((name.to_owned(), item.child(value)))
     }
 
-    /// Names with texts or numbers, and only as a map.
+    /// Reads a map whose values are strings or numbers. The list form is not allowed.
     pub(super) fn options(&mut self, node: Node, path: &str) -> Node {
         let mut node = self.map(node, &Shape::Scalar(&WORD), path);
         let options = node.map_mut().into_iter().flat_map(|map| map.values_mut());
@@ -57,7 +58,7 @@ impl Reader<'_> {
     }
 }
 
-/// `- name: text` in a list is a map of its own, and was meant to be a pair.
+/// Suggests `name=value` for a list item written as `- name: value`, which YAML parses as a map.
 fn intended(map: &Map) -> Option<String> {
     let (name, value) = map.first_key_value()?;
     Some(format!("did you mean \"{name}={}\"?", printed(&value.value)?))

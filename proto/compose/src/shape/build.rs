@@ -1,4 +1,5 @@
-//! How an image is built, and what happens while someone develops it. A cluster does neither, but files say it.
+//! The schema of the `build` and `develop` sections of a service. The cluster builds images from
+//! `build` (see `stack/build.rs`); `develop` is accepted but not used.
 
 use super::words::{FLAG, LIST, SET, SETS, SIZE, TEXT};
 use super::{Repeat, Shape, Table, mount, service};
@@ -6,7 +7,7 @@ use crate::node::{Node, Value};
 use crate::short;
 use crate::value::printed;
 
-/// `build`
+/// The schema of `build`.
 pub(super) const BUILD: Shape = Shape::Short(short::build, &Shape::Object(&TABLE));
 
 static TABLE: Table = Table::new(&[
@@ -37,7 +38,7 @@ static TABLE: Table = Table::new(&[
 ])
 .usual(&[("context", ".")]);
 
-/// `develop`
+/// The schema of `develop`.
 pub(super) const DEVELOP: Shape = Shape::Maybe(&Shape::Object(&WATCHES));
 static WATCHES: Table = Table::new(&[("watch", Shape::List(&Shape::Object(&WATCH), Repeat::Keep))]);
 
@@ -52,14 +53,14 @@ static WATCH: Table = Table::new(&[
 ])
 .needs(&["path", "action"]);
 
-/// A map from key to path as the list `key=path`.
+/// Converts a map of key paths to a list of `key=path`.
 fn keys(node: Node) -> Node {
     let Value::Map(map) = &node.value else { return node };
     let text = |(key, path): (&String, &Node)| path.child(Value::Text(path.text().map_or(key.clone(), |path| format!("{key}={path}"))));
     node.with(Value::List(map.iter().map(text).collect()))
 }
 
-/// A list of `name=context` as a map.
+/// Converts a list of `name=context` to a map.
 fn contexts(node: Node) -> Node {
     let Value::List(list) = &node.value else { return node };
     let pair = |item: &Node| {

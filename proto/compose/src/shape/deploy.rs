@@ -1,10 +1,10 @@
-//! What a service wants of a cluster.
+//! The schema of the `deploy` section of a service.
 
 use super::words::{COUNT, LIST, NUMBER, PERIOD, SET, SIZE, TEXT, WHOLE};
 use super::{Repeat, Shape, Table, identity};
 use crate::short;
 
-/// `deploy`
+/// The schema of `deploy`.
 pub(super) const DEPLOY: Shape = Shape::Maybe(&Shape::Object(&TABLE));
 
 static TABLE: Table = Table::new(&[
@@ -49,7 +49,7 @@ static RESERVATIONS: Table = Table::new(&[
 static GENERIC: Table = Table::new(&[("discrete_resource_spec", Shape::Object(&DISCRETE))]);
 static DISCRETE: Table = Table::new(&[("kind", TEXT), ("value", WHOLE)]);
 
-/// `gpus`
+/// The schema of `gpus`.
 pub(super) const GPUS: Shape = Shape::Several(&Shape::Short(short::gpus, &Shape::Object(&GPU)), Repeat::Drop(identity::whole));
 
 static DEVICE: Table = Table::new(DEVICE_KEYS).needs(&["capabilities"]);

@@ -1,25 +1,25 @@
-//! When two values of a list are the same thing.
+//! Identity functions, which decide whether two list items are duplicates.
 
 use crate::node::{Node, Value};
 use crate::value::printed;
 
-/// The value of a key as text.
+/// Returns the value of `key` as a string.
 fn field(node: &Node, key: &str) -> Option<String> {
     node.get(key).and_then(|node| printed(&node.value))
 }
 
-/// A text counts up to its `=`.
+/// Identifies a string by the part before its first `=`.
 pub(crate) fn word(node: &Node) -> String {
     let text = if let Value::Text(text) = &node.value { text.as_str() } else { "" };
     text.split('=').next().unwrap_or_default().to_owned()
 }
 
-/// All that it says.
+/// Identifies an item by its entire value.
 pub(crate) fn whole(node: &Node) -> String {
     node.to_json().to_string()
 }
 
-/// A path in the container.
+/// Identifies an item by its path in the container.
 pub(crate) fn target(node: &Node) -> String {
     field(node, "target").or_else(|| field(node, "source")).unwrap_or_default()
 }
@@ -44,7 +44,8 @@ pub(crate) fn host(node: &Node) -> String {
     ["name", "address"].map(|key| field(node, key).unwrap_or_default()).join("=")
 }
 
-/// The same port of the container may be published at several ones of the host.
+/// Identifies a port by all its addressing fields, because one container port may be published on
+/// several host ports.
 pub(crate) fn port(node: &Node) -> String {
     let usual = [("host_ip", "0.0.0.0"), ("published", ""), ("target", ""), ("protocol", "tcp")];
     usual.map(|(key, usual)| field(node, key).unwrap_or_else(|| usual.to_owned())).join(" ")

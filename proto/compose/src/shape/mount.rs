@@ -1,4 +1,4 @@
-//! What a service has in its file system: volumes, secrets, configs.
+//! The schema of a service's volumes, secrets and configs.
 
 use super::words::{FLAG, MODE, SIZE, TEXT};
 use super::{Repeat, Shape, Table, identity};
@@ -42,7 +42,8 @@ static NAMED: Table = Table::new(&[("labels", Shape::Labels), ("nocopy", FLAG), 
 static TMPFS: Table = Table::new(&[("size", SIZE), ("mode", MODE)]);
 static IMAGE: Table = Table::new(&[("subpath", TEXT)]);
 
-/// A bind mount's source is a path; the name of a volume is none.
+/// Cleans the target path, and makes a bind mount's source absolute. A volume's source is a name
+/// and is left unchanged.
 fn resolve(map: &mut Map, base: &Base) -> Result<(), String> {
     if let Some(Value::Text(target)) = map.get_mut("target").map(|node| &mut node.value) {
         *target = clean(target);

@@ -1,4 +1,4 @@
-//! The top level of a file, and what services share: networks, volumes, secrets, configs, models.
+//! The schema of a file's top level: networks, volumes, secrets, configs and models.
 
 use super::words::{FLAG, LIST, TEXT, WHOLE};
 use super::{Repeat, SERVICE, Shape, Table, identity};
@@ -73,21 +73,21 @@ static CONFIG: Table = Table::new(&[
 
 static MODEL: Table = Table::new(&[("name", TEXT), ("model", TEXT), ("context_size", WHOLE), ("runtime_flags", LIST)]).needs(&["model"]);
 
-/// `true`, or the old form with a name in it.
+/// A boolean, or the legacy form that contains a name.
 const EXTERNAL: Shape = Shape::Either(&FLAG, &Shape::Object(&OLD_EXTERNAL));
 static OLD_EXTERNAL: Table = Table::new(&[("name", TEXT)]);
 
-/// Writes the old form of `external` as the one of today.
+/// Converts the legacy form of `external` to the current one.
 fn external(map: &mut Map, _: &Base) -> Result<(), String> {
     let Some(external) = map.get_mut("external") else { return Ok(()) };
     let Value::Map(old) = external.value.clone() else { return Ok(()) };
     external.value = Value::Flag(true);
     let Some(name) = old.get("name").cloned() else { return Ok(()) };
     let other = map.insert("name".to_owned(), name.clone()).filter(|other| other.value != name.value);
-    if other.is_some() { Err("\"name\" and \"external.name\" differ; only \"name\" is needed".to_owned()) } else { Ok(()) }
+    if other.is_some() { Err("\"name\" and \"external.name\" conflict; use only \"name\"".to_owned()) } else { Ok(()) }
 }
 
-/// A volume of the driver `local` may be a folder of the host.
+/// Makes the device path absolute if a `local` volume binds a host directory.
 fn volume(map: &mut Map, base: &Base) -> Result<(), String> {
     let local = map.get("driver").and_then(|node| node.text()) == Some("local");
     if let Some(Value::Map(options)) = map.get_mut("driver_opts").map(|node| &mut node.value)

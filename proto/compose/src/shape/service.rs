@@ -1,4 +1,4 @@
-//! The keys of a service.
+//! The schema of a service.
 
 use serde_json::{Value as Json, json};
 
@@ -165,7 +165,7 @@ pub(super) static HOOK: Table =
     Table::new(&[("command", COMMAND), ("user", TEXT), ("privileged", FLAG), ("working_dir", TEXT), ("environment", Shape::Variables)])
         .needs(&["command"]);
 
-/// `ulimits`: one number, or two.
+/// The schema of `ulimits`: a single number, or soft and hard limits.
 pub(super) const LIMITS: Shape = Shape::Map(&Shape::Either(&WHOLE, &Shape::Object(&ULIMIT)));
 static ULIMIT: Table = Table::new(&[("soft", WHOLE), ("hard", WHOLE)]).needs(&["soft", "hard"]).merge(Merge::Whole);
 
@@ -181,12 +181,12 @@ static WEIGHT: Table = Table::new(&[("path", TEXT), ("weight", WHOLE)]);
 const RATES: Shape = Shape::List(&Shape::Object(&RATE), Repeat::Keep);
 static RATE: Table = Table::new(&[("path", TEXT), ("rate", SIZE)]);
 
-/// `extra_hosts`
+/// The schema of `extra_hosts`.
 pub(super) const HOSTS: Shape =
     Shape::Before(hosts, &Shape::List(&Shape::Short(short::host, &Shape::Object(&HOST)), Repeat::Drop(identity::host)));
 static HOST: Table = Table::new(&[("name", TEXT), ("address", TEXT)]);
 
-/// A map from name to address, or to several, as a list.
+/// Converts a map from hostname to one or more addresses into a list.
 fn hosts(node: Node) -> Node {
     let Value::Map(map) = &node.value else { return node };
     let text = |name: &str, address: &Node| address.child(Value::Text(format!("{name}={}", address.text().unwrap_or_default())));
@@ -197,7 +197,7 @@ fn hosts(node: Node) -> Node {
     node.with(Value::List(map.iter().flat_map(several).collect()))
 }
 
-/// A dependency of which only the name is given.
+/// Returns the settings of a dependency that is given by name only.
 fn started() -> Json {
     json!({ "condition": "service_started", "required": true })
 }

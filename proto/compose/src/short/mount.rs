@@ -1,39 +1,40 @@
-//! `[source:]target[:options]`. The look of the source decides whether it is a path or the name of a volume.
+//! The short syntax of mounts: `[source:]target[:options]`. The form of the source decides whether
+//! it is a path or a volume name.
 
 use serde_json::{Value as Json, json};
 
 use crate::path;
 
-/// The map of a mount.
+/// Expands a mount.
 pub(crate) fn mount(text: &str) -> Result<Vec<Json>, String> {
     if text.is_empty() {
-        return Err("it is empty".to_owned());
+        return Err("the mount is empty".to_owned());
     }
     if text.len() <= 2 {
         return Ok(vec![json!({ "type": "volume", "target": path::clean(text) })]);
     }
     let parts = parts(text);
     if parts.iter().any(String::is_empty) {
-        return Err(format!("\"{text}\" has an empty part"));
+        return Err(format!("\"{text}\" has an empty section between colons"));
     }
     let (source, target, options) = match parts.as_slice() {
         [target] => ("", target, ""),
         [source, target] => (source.as_str(), target, ""),
         [source, target, options] => (source.as_str(), target, options.as_str()),
-        _ => return Err(format!("\"{text}\" has more than three parts")),
+        _ => return Err(format!("\"{text}\" has too many colons")),
     };
     let bind = is_path(source);
     let mut mount = json!({ "type": if bind { "bind" } else { "volume" }, "target": path::clean(target) });
     if !source.is_empty() {
         mount["source"] = source.into();
     }
-    // The short form makes a folder that is missing.
+    // With the short syntax, a missing source directory is created.
     mount[if bind { "bind" } else { "volume" }] = if bind { json!({ "create_host_path": true }) } else { json!({}) };
     options.split(',').for_each(|option| add(&mut mount, option));
     Ok(vec![mount])
 }
 
-/// What Compose does not know it ignores.
+/// Applies one option. Unknown options are ignored, as in Compose.
 fn add(mount: &mut Json, option: &str) {
     match option {
         "ro" => mount["read_only"] = true.into(),
@@ -45,7 +46,8 @@ fn add(mount: &mut Json, option: &str) {
     }
 }
 
-/// The parts between colons. A letter before one is a drive, not a part.
+/// Splits at colons. A single letter before a colon is a Windows drive, so that colon does not
+/// split.
 fn parts(text: &str) -> Vec<String> {
     let mut parts = vec![String::new()];
     for letter in text.chars() {

@@ -1,26 +1,27 @@
-//! `[address:][published:]target[/protocol]`, where both ports may be ranges.
+//! The short syntax of ports: `[address:][published:]target[/protocol]`, where both ports may be
+//! ranges.
 
 use std::net::IpAddr;
 
 use serde_json::{Value as Json, json};
 
-/// One map for each port of the container.
+/// Expands a port into one map per container port.
 pub(crate) fn port(text: &str) -> Result<Vec<Json>, String> {
     let (rest, target) = text.rsplit_once(':').unwrap_or(("", text));
     let (address, published) = rest.rsplit_once(':').unwrap_or(("", rest));
     let (target, protocol) = target.split_once('/').unwrap_or((target, "tcp"));
     let protocol = protocol.to_lowercase();
     if !["tcp", "udp", "sctp"].contains(&protocol.as_str()) {
-        return Err(format!("\"{protocol}\" is no protocol; tcp, udp and sctp are"));
+        return Err(format!("invalid protocol \"{protocol}\": use tcp, udp or sctp"));
     }
     let address = address.strip_prefix('[').and_then(|address| address.strip_suffix(']')).unwrap_or(address);
     if !address.is_empty() && address.parse::<IpAddr>().is_err() {
-        return Err(format!("\"{address}\" is no IP address"));
+        return Err(format!("\"{address}\" is not a valid IP address"));
     }
     let (first, last) = range(target, "in the container")?;
     let outside = if published.is_empty() { None } else { Some(range(published, "on the host")?) };
     if outside.is_some_and(|(begin, end)| last > first && end - begin != last - first) {
-        return Err(format!("the ranges {published} and {target} have not the same length"));
+        return Err(format!("the port ranges {published} and {target} have different lengths"));
     }
     let name = |port: u16| {
         outside.map(|(begin, end)| match (first == last, begin == end) {
@@ -29,7 +30,7 @@ pub(crate) fn port(text: &str) -> Result<Vec<Json>, String> {
         })
     };
     let mut ports: Vec<(String, Json)> = (first..=last).map(|port| (port.to_string(), map(address, name(port), port, &protocol))).collect();
-    // Compose sorts them as text.
+    // Compose sorts the ports as strings.
     ports.sort_by(|one, other| one.0.cmp(&other.0));
     Ok(ports.into_iter().map(|(_, port)| port).collect())
 }
@@ -45,19 +46,19 @@ fn map(address: &str, published: Option<String>, target: u16, protocol: &str) ->
     port
 }
 
-/// A port, or the first and the last one of a range.
+/// Parses a port or a range into its first and last port.
 fn range(text: &str, side: &str) -> Result<(u16, u16), String> {
-    let number = |text: &str| text.parse::<u16>().map_err(|_| format!("\"{text}\" is no port {side}; ports are numbers up to 65535"));
+    let number = |text: &str| text.parse::<u16>().map_err(|_| format!("\"{text}\" is not a valid port {side}: use a number up to 65535"));
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let (first, last) = (number(first)?, number(last)?);
-    if last < first { Err(format!("the range {text} ends before it begins")) } else { Ok((first, last)) }
+    if last < first { Err(format!("invalid port range {text}: the start is greater than the end")) } else { Ok((first, last)) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// `address published target protocol` of each port.
+    /// Formats each port as `address published target protocol`.
     fn ports(text: &str) -> Result<Vec<String>, String> {
         let field = |port: &Json, name: &str| port[name].as_str().map_or_else(|| port[name].to_string(), ToOwned::to_owned);
         let line = |port: &Json| ["host_ip", "published", "target", "protocol"].map(|name| field(port, name)).join(" ");

@@ -1,4 +1,5 @@
-//! Mounts. What the files name relative to themselves travels with the stack; other paths must be on the hosts.
+//! Converts mounts. Bind mounts with a relative source are uploaded with the stack; other sources
+//! must exist on the hosts.
 
 use cluster_types::{Mount, MountKind, STACK_LABEL, VolumeMount};
 
@@ -15,7 +16,7 @@ impl Maker<'_> {
                 "bind" if docker::is_socket(mount) => taken.mounts.push(on_host(mount)),
                 "bind" if mount.is_relative => self.travel(&path, key, mount, &mut taken),
                 "bind" => {
-                    self.note(&path, format!("{} must be on every host that runs the service", mount.source));
+                    self.note(&path, format!("{} must exist on every host that runs the service", mount.source));
                     taken.mounts.push(on_host(mount));
                 }
                 "tmpfs" => taken.mounts.push(in_memory(mount)),
@@ -31,16 +32,17 @@ impl Maker<'_> {
         taken
     }
 
-    /// A volume of the stack carries its label, so that `down` finds it.
+    /// Converts a volume mount. The stack's own volumes get its label, so that `down` can find
+    /// them.
     fn volume(&mut self, path: &str, mount: &model::Mount) -> Mount {
         let about = self.loaded.project.volumes.get(&mount.source).cloned().unwrap_or_default();
         if !["", "local"].contains(&about.driver.as_str()) {
-            let what = format!("the driver {} is not supported: volumes are on the hosts", about.driver);
-            self.problem(&format!("volumes.{}.driver", mount.source), what, "leave the driver out, or use local with its options");
+            let what = format!("the volume driver {} is not supported: only local volumes are", about.driver);
+            self.problem(&format!("volumes.{}.driver", mount.source), what, "remove the driver, or use local with driver_opts");
         }
         let own = mount.volume.clone().unwrap_or_default();
         if !own.subpath.is_empty() {
-            self.problem(path, "a part of a volume is not supported yet", "mount all of it");
+            self.problem(path, "mounting a volume subpath is not supported yet", "mount the whole volume");
         }
         let stack = (!about.external && !about.name.is_empty()).then(|| (STACK_LABEL.to_owned(), self.loaded.project.name.clone()));
         let volume = VolumeMount {

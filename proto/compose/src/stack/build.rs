@@ -1,46 +1,46 @@
-//! How the image of a service is built: what of it means something here. All fields are named, so that a new one does not compile until somebody has
-//! decided what becomes of it.
+//! Converts the `build` section of a service. All fields are destructured, so that adding one fails
+//! to compile until it is handled.
 
 use std::collections::BTreeMap;
 
 use super::{Maker, StackBuild};
 use crate::model::{Build, Service};
 
-/// Keys without which the image would be another one.
+/// The unsupported keys and whether each is set. Ignoring one would produce a different image.
 type Missing = [(&'static str, bool); 8];
 
 impl Maker<'_> {
     pub(super) fn build(&mut self, path: &str, service: &Service) -> Option<StackBuild> {
         let build = service.build.as_ref()?;
         for (key, why) in without_meaning(build) {
-            self.note(&format!("{path}.build.{key}"), format!("build.{key} has no effect here: {why}"));
+            self.note(&format!("{path}.build.{key}"), format!("build.{key} is ignored: {why}"));
         }
         for (key, _) in missing(build).into_iter().filter(|(_, is_set)| *is_set) {
             self.problem(
                 &format!("{path}.build.{key}"),
                 format!("build.{key} is not supported yet"),
-                "leave it out, if the image builds without",
+                "remove it if the image can be built without it",
             );
         }
         if build.context.contains("://") || build.context.starts_with("git@") {
-            let help = "clone it, and name the folder";
-            self.problem(&format!("{path}.build.context"), format!("images are built from folders, and {} is none", build.context), help);
+            let help = "clone the repository and use the local directory";
+            self.problem(&format!("{path}.build.context"), format!("the build context {} is not a local directory", build.context), help);
         }
         Some(StackBuild { build: build.clone(), secrets: self.build_secrets(path, build) })
     }
 
-    /// By the names that commands ask for them.
+    /// Reads the build secrets, keyed by the ID that the Dockerfile uses.
     fn build_secrets(&mut self, path: &str, build: &Build) -> BTreeMap<String, Vec<u8>> {
         let mut secrets = BTreeMap::new();
         for (place, reference) in build.secrets.iter().enumerate() {
             let path = format!("{path}.build.secrets[{place}]");
             if reference.mode.is_some() || !reference.uid.is_empty() || !reference.gid.is_empty() {
-                self.note(&path, "owner and mode of a secret have no effect in a build: RUN --mount=type=secret says them");
+                self.note(&path, "the uid, gid and mode of a build secret are ignored: set them with RUN --mount=type=secret");
             }
             let Some(secret) = self.loaded.project.secrets.get(&reference.source) else { continue };
             if secret.external || (secret.file.is_empty() && secret.content.is_none()) {
-                let help = "a build takes secrets from a file or a variable of this host";
-                self.problem(&path, format!("the cluster gives the secret {} to no build", reference.source), help);
+                let help = "define the secret with a local file or environment variable";
+                self.problem(&path, format!("the secret {} cannot be used in a build, because builds cannot read the cluster's secrets", reference.source), help);
                 continue;
             }
             let name = if reference.target.is_empty() { &reference.source } else { &reference.target };
@@ -54,11 +54,11 @@ impl Maker<'_> {
 
 fn without_meaning(build: &Build) -> impl Iterator<Item = (&'static str, &'static str)> {
     let all = [
-        ("cache_from", !build.cache_from.is_empty(), "steps that this host has done are found without"),
-        ("cache_to", !build.cache_to.is_empty(), "steps that this host has done are found without"),
-        ("provenance", !build.provenance.is_empty(), "images have no attestations"),
-        ("sbom", !build.sbom.is_empty(), "images have no attestations"),
-        ("isolation", !build.isolation.is_empty(), "that is for Windows"),
+        ("cache_from", !build.cache_from.is_empty(), "builds use only the host's local cache"),
+        ("cache_to", !build.cache_to.is_empty(), "builds use only the host's local cache"),
+        ("provenance", !build.provenance.is_empty(), "attestations are not supported"),
+        ("sbom", !build.sbom.is_empty(), "attestations are not supported"),
+        ("isolation", !build.isolation.is_empty(), "it applies only to Windows"),
     ];
     all.into_iter().filter(|(_, is_set, _)| *is_set).map(|(key, _, why)| (key, why))
 }
@@ -67,7 +67,7 @@ fn missing(build: &Build) -> Missing {
     #[rustfmt::skip]
     let Build {
         entitlements, ssh, additional_contexts, extra_hosts, network, shm_size, ulimits, privileged,
-        // Honoured, or said above.
+        // These are supported, or reported as ignored above.
         context: _, dockerfile: _, dockerfile_inline: _, args: _, provenance: _, sbom: _, labels: _, cache_from: _, cache_to: _, no_cache: _,
         pull: _, isolation: _, target: _, secrets: _, tags: _, platforms: _, extensions: _,
     } = build;

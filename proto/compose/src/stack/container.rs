@@ -1,4 +1,4 @@
-//! The container of a service.
+//! Converts the container settings of a service.
 
 use cluster_types::{Condition, ContainerSpec, Dependency, Mount, MountKind, SecurityOption, Ulimit, ValueKind};
 
@@ -54,7 +54,7 @@ impl Maker<'_> {
         }
     }
 
-    /// What its tasks wait for.
+    /// Converts `depends_on` to the dependencies that the service's tasks wait for.
     pub(super) fn dependencies(&self, service: &Service) -> Vec<Dependency> {
         let name = |key: &String| label(&format!("{}-{key}", self.loaded.project.name));
         let condition = |word: &str| match word {
@@ -71,7 +71,7 @@ fn text(text: &str) -> Option<String> {
     Some(text.to_owned()).filter(|text| !text.is_empty())
 }
 
-/// `tmpfs: /run:size=64m,mode=1777` and `shm_size`.
+/// Converts `tmpfs` entries, such as `/run:size=64m,mode=1777`, and `shm_size`.
 fn memory(service: &Service) -> Vec<Mount> {
     let tmpfs = |text: &String| {
         let (target, options) = text.split_once(':').unwrap_or((text, ""));
@@ -91,7 +91,7 @@ fn ulimit(name: &str, limit: model::Ulimit) -> Ulimit {
         model::Ulimit::Both(both) => (both, both),
         model::Ulimit::Each { soft, hard } => (soft, hard),
     };
-    // Below zero there is no limit.
+    // A negative value means unlimited.
     let number = |limit: i64| u64::try_from(limit).unwrap_or(u64::MAX);
     Ulimit { name: name.to_owned(), soft: number(soft), hard: number(hard) }
 }

@@ -1,4 +1,4 @@
-//! How many tasks there are, where, with what, and how they are replaced.
+//! Converts a service's mode, replicas, placement, resources, and restart and update policies.
 
 use cluster_types::{
     Constraint, EndpointMode, EndpointSpec, FailureAction, GenericNeeds, Limits, Placement, Platform, Ratio, Reservation, RestartCondition,
@@ -9,11 +9,11 @@ use super::Maker;
 use crate::Period;
 use crate::model::{self, Deploy, Service};
 
-/// The condition of `depends_on` for what is to end.
+/// The `depends_on` condition that waits for a service to complete.
 pub(super) const COMPLETES: &str = "service_completed_successfully";
 
 impl Maker<'_> {
-    /// The mode, and whether the number of tasks is left to others.
+    /// Returns the mode, and whether the replica count is unspecified.
     pub(super) fn mode(&mut self, path: &str, service: &Service) -> (ServiceMode, bool) {
         let deploy = service.deploy.as_ref();
         let replicas = deploy.and_then(|deploy| deploy.replicas).or(service.scale);
@@ -26,14 +26,15 @@ impl Maker<'_> {
             "global-job" => ServiceMode::GlobalJob,
             other => {
                 let help = "use replicated, global, replicated-job or global-job";
-                self.problem(&format!("{path}.deploy.mode"), format!("there is no mode {other}"), help);
+                self.problem(&format!("{path}.deploy.mode"), format!("invalid mode {other}"), help);
                 ServiceMode::Replicated { replicas: count }
             }
         };
         (mode, replicas.is_none())
     }
 
-    /// `deploy.restart_policy` says it, else `restart`. What others wait for to complete is to end, and is tried again when it fails.
+    /// Returns the restart policy from `deploy.restart_policy`, or else from `restart`. A service
+    /// whose completion others wait for is restarted only on failure by default.
     pub(super) fn restart(&mut self, path: &str, service: &Service) -> RestartPolicy {
         if let Some(policy) = service.deploy.as_ref().and_then(|deploy| deploy.restart_policy.as_ref()) {
             return self.policy(&format!("{path}.deploy.restart_policy"), policy);
@@ -48,7 +49,8 @@ impl Maker<'_> {
         RestartPolicy { condition, max_attempts: tries.parse().unwrap_or_default(), ..RestartPolicy::default() }
     }
 
-    /// What runs once is a job. Who publishes ports is there to stay, whatever `restart` says.
+    /// Returns whether the service runs once and so becomes a job. `restart: no` implies this only
+    /// if the service publishes no ports.
     fn is_to_end(&self, path: &str, service: &Service) -> bool {
         self.is_to_complete(path) || (service.restart == "no" && service.ports.is_empty())
     }
@@ -66,7 +68,7 @@ impl Maker<'_> {
             "on-failure" => RestartCondition::OnFailure,
             "none" => RestartCondition::None,
             other => {
-                self.problem(path, format!("there is no condition {other}"), "use any, on-failure or none");
+                self.problem(path, format!("invalid restart condition {other}"), "use any, on-failure or none");
                 default.condition
             }
         };
@@ -105,7 +107,7 @@ impl Maker<'_> {
             "continue" => FailureAction::Continue,
             "rollback" => FailureAction::Rollback,
             other => {
-                self.problem(path, format!("there is no failure_action {other}"), "use pause, continue or rollback");
+                self.problem(path, format!("invalid failure_action {other}"), "use pause, continue or rollback");
                 default.failure_action
             }
         };
@@ -147,7 +149,7 @@ pub(super) fn endpoint(deploy: &Deploy) -> EndpointSpec {
     EndpointSpec { mode, ..EndpointSpec::default() }
 }
 
-/// `linux/amd64`; a variant behind it makes no difference here.
+/// Parses a platform such as `linux/amd64`. A variant suffix is ignored.
 fn platform(text: &str) -> Option<Platform> {
     let mut parts = text.split('/').map(str::to_owned);
     Some(Platform { os: parts.next().filter(|os| !os.is_empty())?, arch: parts.next()? })
@@ -157,13 +159,13 @@ fn most(amounts: &[i64]) -> u64 {
     amounts.iter().filter_map(|amount| u64::try_from(*amount).ok()).max().unwrap_or_default()
 }
 
-/// Billionths of a CPU. The managers say when it is too much.
-#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a float saturates")]
+/// Converts CPUs to nano-CPUs. The managers validate the upper limit.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "float-to-integer casts saturate")]
 fn nano(cpus: f64) -> u64 {
     (cpus * 1e9).round() as u64
 }
 
-#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a float saturates")]
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "float-to-integer casts saturate")]
 fn thousandths(share: f64) -> u32 {
     (share * 1e3).round() as u32
 }

@@ -1,4 +1,5 @@
-//! Docker's socket in a service, and `x-docker-access`: what it may do there. That is a label of its containers, which their hosts read.
+//! Handles Docker socket mounts and `x-docker-access`, which sets a service's access to that
+//! socket. The setting becomes a container label that the hosts read.
 
 use cluster_types::{Mount, MountKind};
 
@@ -10,25 +11,26 @@ const LABEL: &str = "cluster.docker-access";
 const SOCKET: &str = "/var/run/docker.sock";
 
 impl Maker<'_> {
-    /// The label, if the file says something. Who gets less than with docker is told.
+    /// Returns the access label, if the file sets one. Adds a note if the service gets less access
+    /// than it would with Docker.
     pub(super) fn docker_access(&mut self, path: &str, service: &Service) -> Option<(String, String)> {
         let mount = service.volumes.iter().position(is_socket).map(|place| format!("{path}.volumes[{place}]"));
         let api = service.use_api_socket.then(|| format!("{path}.use_api_socket"));
         if let Some(api) = &api {
-            self.note(api, "use_api_socket gives the socket, and no logins to registries: the cluster has its own (cluster login)");
+            self.note(api, "use_api_socket mounts the socket but does not pass registry credentials: the cluster uses its own (cluster login)");
         }
         let Some(given) = service.extensions.get(KEY) else {
             if let Some(asked) = mount.or(api).filter(|_| !service.labels.contains_key(LABEL)) {
                 self.note(
                     &asked,
-                    format!("docker's socket is given for reading: a service that changes something there needs {KEY}: full"),
+                    format!("the Docker socket is read-only: a service that makes changes through it needs {KEY}: full"),
                 );
             }
             return None;
         };
         let (path, access) = (format!("{path}.{KEY}"), given.as_str().filter(|access| ["none", "read", "full"].contains(access)));
         if access.is_none() {
-            self.problem(&path, format!("{KEY} is {given}"), "write none, read or full");
+            self.problem(&path, format!("invalid value {given} for {KEY}"), "use none, read or full");
         } else if mount.or(api).is_none() {
             self.note(&path, format!("{KEY} has no effect: the service does not mount {SOCKET}"));
         }
@@ -36,14 +38,14 @@ impl Maker<'_> {
     }
 }
 
-/// Whether hosts give their own socket for this mount.
+/// Returns whether this mounts the Docker socket, for which hosts substitute their own.
 pub(super) fn is_socket(mount: &model::Mount) -> bool {
     let source = mount.source.trim_start_matches('/');
     let is_known = ["run/docker.sock", "run/cluster/docker.sock"].contains(&source.strip_prefix("var/").unwrap_or(source));
     mount.kind == "bind" && !mount.is_relative && is_known
 }
 
-/// The mount that `use_api_socket` stands for.
+/// Returns the mount implied by `use_api_socket`.
 pub(super) fn api_socket(service: &Service) -> Option<Mount> {
     let is_wanted = service.use_api_socket && service.volumes.iter().all(|mount| mount.target != SOCKET);
     is_wanted.then(|| Mount { kind: MountKind::Bind { source: SOCKET.to_owned() }, target: SOCKET.to_owned(), read_only: false })

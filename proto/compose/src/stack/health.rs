@@ -1,4 +1,4 @@
-//! Health checks.
+//! Converts a service's health check.
 
 use cluster_types::{HealthSpec, HealthTest};
 

@@ -1,4 +1,4 @@
-//! What a service is given of its hosts.
+//! Converts a service's host access settings: privileges, devices, namespaces and security options.
 
 use cluster_types::{DeviceMount, Guard, Isolation, SecurityOption, Shared};
 
@@ -28,11 +28,16 @@ impl Maker<'_> {
 
     fn shares(&mut self, path: &str, shared: Shared, whose: &str) -> bool {
         if !["", "private", "shareable", "host"].contains(&whose) {
-            let what = shared.words().replace("its host", "another container");
+            let what = match shared {
+                Shared::Pid => "PID",
+                Shared::Ipc => "IPC",
+                Shared::Uts => "UTS",
+                Shared::Cgroup => "cgroup",
+            };
             self.problem(
                 path,
-                format!("{whose}: {what} cannot be shared yet"),
-                "tasks may run on different hosts; use host, or leave it out",
+                format!("{whose}: sharing another container's {what} namespace is not supported yet"),
+                "tasks may run on different hosts; use host, or remove the setting",
             );
         }
         whose == "host"
@@ -40,18 +45,18 @@ impl Maker<'_> {
 
     fn security(&mut self, path: &str, option: &str) {
         match SecurityOption::parse(option) {
-            Some(SecurityOption::Missing) => self.note(path, format!("{option} has no effect here: containers keep their own protection")),
+            Some(SecurityOption::Missing) => self.note(path, format!("{option} is ignored: containers keep their default protections")),
             Some(_) => {}
             None => self.problem(
                 path,
                 format!("{option} is not supported"),
-                "use seccomp=unconfined, or leave it out for docker's usual filter",
+                "use seccomp=unconfined, or remove the option to use Docker's default profile",
             ),
         }
     }
 }
 
-/// The options that are known.
+/// Returns the recognized security options.
 pub(super) fn options(service: &Service) -> impl Iterator<Item = SecurityOption> + '_ {
     service.security_opt.iter().filter_map(|option| SecurityOption::parse(option))
 }

@@ -1,4 +1,4 @@
-//! Where the output of a service goes.
+//! Converts a service's logging configuration.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +8,14 @@ use super::Maker;
 use crate::model;
 
 impl Maker<'_> {
-    /// Drivers and options that there are not leave the log where it can be read: on the hosts.
+    /// Converts `logging`. Unsupported drivers and options only produce a note, because the logs
+    /// are still kept on the hosts.
     pub(super) fn logging(&mut self, path: &str, logging: Option<&model::Logging>) -> Logging {
         let Some(logging) = logging else { return Logging::default() };
         let path = format!("{path}.logging");
         let driver = if logging.driver.is_empty() { Some(LogDriver::default()) } else { LogDriver::named(&logging.driver) };
         let Some(driver) = driver else {
-            let what = format!("there is no log driver {} here: logs are kept on the hosts; see `cluster service logs`", logging.driver);
+            let what = format!("the logging driver {} is not supported: logs are kept on the hosts; see `cluster service logs`", logging.driver);
             self.note(&format!("{path}.driver"), what);
             return Logging::default();
         };
@@ -25,11 +26,11 @@ impl Maker<'_> {
             } else {
                 self.note(
                     &format!("{path}.options.{option}"),
-                    format!("{option} has no effect here with the log driver {}", driver.word()),
+                    format!("the option {option} is ignored by the logging driver {}", driver.word()),
                 );
             }
         }
-        // With nothing to say, both names of the usual driver mean the same.
+        // Without options, `json-file` is the same as the default driver.
         if options.is_empty() && driver == LogDriver::JsonFile { Logging::default() } else { Logging { driver, options } }
     }
 }

@@ -1,7 +1,10 @@
-//! Files that a bind mount names relative to the compose file. They are on the user's host alone, so they travel with the stack.
+//! Handles bind mounts whose source is relative to the Compose file. Those files exist only on the
+//! user's machine, so they are uploaded with the stack.
 //!
-//! A file becomes a config. A folder becomes a volume that begins with its files: where all containers only read it, one that lives and dies with
-//! its task, so that another content replaces the tasks; else one with a name, which keeps what they write, whatever becomes of the folder.
+//! A file becomes a config. A directory becomes a volume that is initialized with its files. If all
+//! containers mount it read-only, the volume is anonymous and belongs to one task, so changing the
+//! files replaces the tasks. Otherwise it is a named volume, which keeps the containers' writes
+//! even if the local directory changes.
 
 use cluster_types::{Mount, MountKind, STACK_LABEL, ValueKind, ValueMount, VolumeMount, limits};
 
@@ -9,12 +12,12 @@ use super::{Found, MOST_BYTES, Maker, StackValue};
 use crate::model;
 use crate::path::{last, relative};
 
-/// What a service has in its file system, as far as it is known.
+/// The mounts, secrets and configs collected for a service so far.
 #[derive(Default)]
 pub(super) struct Taken {
     pub(super) mounts: Vec<Mount>,
     pub(super) values: Vec<ValueMount>,
-    /// Of the files that travel.
+    /// The total size of the files to upload.
     pub(super) bytes: usize,
 }
 
@@ -25,17 +28,18 @@ impl Maker<'_> {
             Ok(Found::File(data, runs)) => self.file(path, &format!("{key}_{name}"), mount, (data, runs), taken),
             Ok(Found::Folder) => self.folder(path, &name, mount, true, taken),
             Ok(Found::Nothing) if makes_folder(mount) => {
-                self.note(path, format!("there is no {name}: the containers get an empty folder"));
+                self.note(path, format!("{name} does not exist locally: the containers get an empty volume on \
+                 their host, and nothing is written to this directory"));
                 self.folder(path, &name, mount, false, taken);
             }
-            Ok(Found::Nothing) => self.problem(path, format!("there is no {name}"), "make it, or leave the mount out"),
-            Err(why) => self.problem(path, format!("{name} cannot be read: {why}"), ""),
+            Ok(Found::Nothing) => self.problem(path, format!("the bind mount source {name} does not exist"), "create it, or remove the mount"),
+            Err(why) => self.problem(path, format!("cannot read {name}: {why}"), ""),
         }
     }
 
     fn file(&mut self, path: &str, name: &str, mount: &model::Mount, (data, runs): (Vec<u8>, bool), taken: &mut Taken) {
         let source = relative(&self.loaded.folder, &mount.source);
-        self.note(path, format!("{source} travels as a config: the containers cannot write it"));
+        self.note(path, format!("{source} is uploaded to the cluster as a config and mounted read-only"));
         self.fits(path, ValueKind::Config, data.len());
         taken.bytes += data.len();
         let name = self.named(name, "");
@@ -51,15 +55,16 @@ impl Maker<'_> {
             match self.luggage.pack(&mount.source, !is_written) {
                 Ok(tar) => self.tar(name, &mount.target, &volume, &tar, taken),
                 Err(why) => {
-                    let help = "mount a volume of the project, and bring the files there with `cluster cp`; or name a folder of the hosts by its whole path";
-                    return self.problem(path, format!("{name} cannot travel: {why}"), help);
+                    let help = "mount a named volume and copy the files into it with `cluster cp`, or \
+                     mount a directory on the hosts by its absolute path";
+                    return self.problem(path, format!("cannot upload {name}: {why}"), help);
                 }
             }
             self.note(
                 path,
                 match is_written {
-                    true => format!("{name} becomes the volume {volume}, which begins with its files"),
-                    false => format!("the files of {name} travel as a config: the containers cannot write them"),
+                    true => format!("{name} becomes the volume {volume}, which is initialized with the directory's files"),
+                    false => format!("the files in {name} are uploaded to the cluster as a config and mounted read-only"),
                 },
             );
         }
@@ -68,7 +73,7 @@ impl Maker<'_> {
         taken.mounts.push(Mount { kind, target: mount.target.clone(), read_only: mount.read_only });
     }
 
-    /// A tar is cut where a config ends.
+    /// Splits a tar archive into configs of at most the maximum config size.
     fn tar(&mut self, name: &str, target: &str, volume: &str, tar: &[u8], taken: &mut Taken) {
         taken.bytes += tar.len();
         for (number, piece) in (1..).zip(tar.chunks(ValueKind::Config.most_bytes())) {
@@ -79,7 +84,7 @@ impl Maker<'_> {
         }
     }
 
-    /// Several services may take the same files along.
+    /// Adds a config, unless another service has already added the same one.
     fn pack(&mut self, name: String, data: Vec<u8>, volume: Option<String>) {
         if self.stack.values.iter().all(|value| value.name != name) {
             let value = StackValue { kind: ValueKind::Config, name, labels: Default::default(), is_template: false, data, volume };
@@ -87,14 +92,16 @@ impl Maker<'_> {
         }
     }
 
-    /// In compose all services see what one of them writes.
+    /// Returns whether any service mounts `source` writable. In Compose, all services see those
+    /// writes.
     fn is_written(&self, source: &str) -> bool {
         let mut mounts = self.loaded.project.services.values().flat_map(|service| &service.volumes);
         mounts.any(|mount| mount.kind == "bind" && mount.source == source && !mount.read_only)
     }
 
-    /// The name of what is at a path, in the cluster. Names have 63 characters: of a long one the end says most, and a sum of all tells it from
-    /// others.
+    /// Derives the name of a cluster object from a path. Names are limited to 63 characters, so a
+    /// longer one is replaced by a hash of the whole name followed by its end, which is the most
+    /// informative part.
     fn named(&self, path: &str, suffix: &str) -> String {
         let plain = |c: char| if c.is_ascii_alphanumeric() || "-_.".contains(c) { c } else { '_' };
         let whole: String = format!("{}_{path}", self.loaded.project.name).chars().map(plain).collect();
@@ -109,13 +116,15 @@ impl Maker<'_> {
 
     pub(super) fn bounded(&mut self, path: &str, taken: &Taken) {
         if taken.bytes > MOST_BYTES {
-            let help = "mount a folder of the hosts, or build the files into the image";
-            self.problem(&format!("{path}.volumes"), format!("its files have more than {} MiB together", MOST_BYTES >> 20), help);
+            let help = "mount a directory that exists on the hosts, or build the files into the image";
+            self.problem(&format!("{path}.volumes"), format!("the local files that this service mounts exceed {} MiB in total", MOST_BYTES >> 20), help);
         }
     }
 }
 
-/// Docker makes a folder where nothing is, also in the place of a file that was forgotten. Such a container would not start, or worse.
+/// Returns whether a missing source should become an empty directory. Docker always creates one,
+/// even in place of a forgotten file, which breaks the container; so a target that looks like a
+/// file is excluded.
 fn makes_folder(mount: &model::Mount) -> bool {
     let name = last(&mount.target);
     let is_file = name.trim_start_matches('.').contains('.') && !name.ends_with(".d");

@@ -1,4 +1,4 @@
-//! Networks: those that the project makes, and how its services take part in them, or share another one's.
+//! Converts the project's networks, the services' attachments to them, and `network_mode`.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -24,17 +24,17 @@ impl Maker<'_> {
         if network.driver == "macvlan" || network.driver == "ipvlan" {
             self.problem(
                 &format!("{path}.driver"),
-                format!("networks of the driver {} are not supported", network.driver),
-                "leave the driver out",
+                format!("the network driver {} is not supported", network.driver),
+                "remove the driver",
             );
         }
         if network.driver_opts.contains_key("encrypted") {
-            self.note(&format!("{path}.driver_opts"), "the traffic of networks is not encrypted yet");
+            self.note(&format!("{path}.driver_opts"), "network encryption is not supported yet: traffic on this network is not encrypted");
         }
         let subnet = subnets.first().and_then(|subnet| match subnet.parse() {
             Ok(subnet) => Some(subnet),
             Err(error) => {
-                self.problem(&format!("{path}.ipam"), format!("{subnet}: {error}"), "leave it out: the cluster chooses one");
+                self.problem(&format!("{path}.ipam"), format!("{subnet}: {error}"), "remove the subnet to let the cluster choose one");
                 None
             }
         });
@@ -47,7 +47,8 @@ impl Maker<'_> {
         }
     }
 
-    /// A service is known in its networks by its key, as in compose, and by its names of old.
+    /// Converts a service's network attachments. As in Compose, its key and its `container_name`
+    /// are aliases on each network.
     pub(super) fn attachments(&mut self, path: &str, key: &str, service: &Service) -> Vec<NamedAttachment> {
         if !["", "bridge"].contains(&service.network_mode.as_str()) {
             return Vec::new();
@@ -66,24 +67,24 @@ impl Maker<'_> {
         service.networks.iter().map(attach).collect()
     }
 
-    /// The address that a service asks for. It stands for all of its tasks.
+    /// Returns the static address that a service requests. The address is shared by all its tasks.
     fn own_address(&mut self, path: &str, network: Option<&Network>, own: &Attachment) -> Option<Ipv4Addr> {
         if !own.ipv6_address.is_empty() {
-            self.note(path, "addresses of IPv6 have no effect here: networks have those of IPv4");
+            self.note(path, "ipv6_address is ignored: networks support only IPv4");
         }
         if own.ipv4_address.is_empty() {
             return None;
         }
         let path = format!("{path}.ipv4_address");
         let Ok(address) = own.ipv4_address.parse() else {
-            self.problem(&path, format!("{} is no IPv4 address", own.ipv4_address), "");
+            self.problem(&path, format!("{} is not a valid IPv4 address", own.ipv4_address), "");
             return None;
         };
-        // Of an external network the cluster knows the subnet.
+        // Only the cluster has the subnet of an external network.
         let subnets = network.into_iter().flat_map(|network| &network.ipam.config).filter_map(|pool| pool.subnet.parse::<Subnet>().ok());
         if network.is_some_and(|network| !network.external) && !subnets.clone().any(|subnet| subnet.contains(address)) {
-            let help = "give the network a subnet with that address: ipam: {config: [{subnet: …}]}";
-            self.problem(&path, format!("{address} is in no subnet that the file gives the network"), help);
+            let help = "give the network a subnet that contains this address: ipam: {config: [{subnet: …}]}";
+            self.problem(&path, format!("{address} is not in any subnet defined for this network"), help);
         }
         Some(address)
     }
@@ -99,18 +100,19 @@ impl Maker<'_> {
             _ => None,
         };
         let Some(shared) = shared else {
-            let help = "name a service of this file: network_mode: service:NAME";
-            self.problem(&format!("{path}.network_mode"), format!("the network {} is not known here", service.network_mode), help);
+            let help = "to share the network of a service in this project, use network_mode: service:NAME";
+            self.problem(&format!("{path}.network_mode"), format!("the network mode {} is not supported", service.network_mode), help);
             return NetworkMode::Default;
         };
         if !service.ports.is_empty() {
-            let what = format!("a service with the network of {shared} has no ports of its own");
-            self.problem(&format!("{path}.ports"), what, &format!("publish them at services.{shared}.ports"));
+            let what = format!("a service that shares the network of {shared} cannot publish ports");
+            self.problem(&format!("{path}.ports"), what, &format!("publish them in services.{shared}.ports"));
         }
         NetworkMode::Service(self.name(&shared))
     }
 
-    /// The service whose containers have a name, given or by compose.
+    /// Returns the service whose container has this name, either from `container_name` or generated
+    /// by Compose.
     fn contained(&self, name: &str) -> Option<String> {
         let project = &self.loaded.project;
         let is_its = |key: &str, service: &Service| {

@@ -1,4 +1,4 @@
-//! Published ports.
+//! Converts published ports.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -22,7 +22,7 @@ impl Maker<'_> {
             "" | "tcp" => Protocol::Tcp,
             "udp" => Protocol::Udp,
             other => {
-                self.problem(path, format!("ports of {other} are not supported"), "use tcp or udp");
+                self.problem(path, format!("the protocol {other} is not supported for ports"), "use tcp or udp");
                 return None;
             }
         };
@@ -32,25 +32,26 @@ impl Maker<'_> {
         Some(PublishedPort { target, published, protocol, mode, address })
     }
 
-    /// Where on its hosts a port is open; none is everywhere. Outer none: nowhere.
-    #[expect(clippy::option_option, reason = "a port that is left out is another thing than one that is open everywhere")]
+    /// Returns the host address to bind: `Some(None)` for all addresses, or `None` if the port is
+    /// not published.
+    #[expect(clippy::option_option, reason = "an unpublished port differs from one that is bound to all addresses")]
     fn address(&mut self, path: &str, port: &Port) -> Option<Option<Ipv4Addr>> {
         let number = if port.published.is_empty() { port.target.to_string() } else { port.published.clone() };
         match port.host_ip.parse::<IpAddr>() {
             _ if port.host_ip.is_empty() => Some(None),
             Ok(address) if address.is_unspecified() => Some(None),
             Ok(IpAddr::V4(address)) => {
-                self.note(path, format!("port {number} is open at {address} of the hosts where its tasks run, and nowhere else"));
+                self.note(path, format!("port {number} is published only on {address} of the hosts that run the service's tasks"));
                 Some(Some(address))
             }
             Ok(IpAddr::V6(address)) if address.is_loopback() => {
-                let why = "it is not published, for there is no IPv6 between hosts and containers";
-                self.note(path, format!("port {number} is only for programs on {address}: {why}; use 127.0.0.1"));
+                let why = "IPv6 is not supported between hosts and containers";
+                self.note(path, format!("port {number} is not published on {address}: {why}; use 127.0.0.1"));
                 None
             }
             Ok(IpAddr::V6(_)) | Err(_) => {
-                let what = format!("a port cannot be open at {}", port.host_ip);
-                self.problem(path, what, "use an IPv4 address, or leave it out: every host answers");
+                let what = format!("cannot publish a port on {}", port.host_ip);
+                self.problem(path, what, "use an IPv4 address, or omit the address to publish on every host");
                 None
             }
         }

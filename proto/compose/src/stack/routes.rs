@@ -1,4 +1,5 @@
-//! `x-route` of a service: the requests that lead to it, one or a list. Traefik's labels become routes on the managers, who know the cluster.
+//! Converts `x-route`, which holds one HTTP route or a list of them. Traefik labels are converted
+//! to routes by the managers instead, because that needs the cluster's state.
 
 use cluster_types::Route;
 use cluster_types::route::EXPOSED_LABEL;
@@ -17,8 +18,9 @@ impl Maker<'_> {
             Some(one) => std::slice::from_ref(one),
         };
         let read = |value: &Value| {
-            let text = value.as_str().ok_or_else(|| "a route is one text, such as https://shop.example.com/api,port=8080".to_owned())?;
-            // A port of its own comes later, and counts.
+            let text = value.as_str().ok_or_else(|| "a route must be a string, such as https://shop.example.com/api,port=8080".to_owned())?;
+            // The exposed port is only a default: a `port` option in the route comes later and
+            // overrides it.
             let (url, options) = text.split_once(',').unwrap_or((text, ""));
             exposed(service).map_or_else(|| text.parse(), |port| format!("{url},port={port},{options}").parse())
         };
@@ -26,7 +28,8 @@ impl Maker<'_> {
     }
 }
 
-/// What the managers must know of `expose` for Traefik's labels.
+/// Returns the label that passes the exposed port to the managers, if the service has Traefik
+/// labels.
 pub(super) fn label(service: &Service) -> Option<(String, String)> {
     let mut keys = service.labels.keys().chain(service.deploy.iter().flat_map(|deploy| deploy.labels.keys()));
     exposed(service).filter(|_| keys.any(|key| key.starts_with("traefik."))).map(|port| (EXPOSED_LABEL.to_owned(), port.to_string()))

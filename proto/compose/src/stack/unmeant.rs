@@ -1,5 +1,6 @@
-//! What a service asks for beyond what a cluster gives: some of it has no meaning here and is only said, the rest is a problem. All fields of a
-//! service are named, so that a new one does not compile until somebody has decided what becomes of it.
+//! Reports the service settings that the cluster does not implement. Harmless ones produce a note
+//! and the others an error. All fields are destructured, so that adding one fails to compile until
+//! it is handled.
 
 use super::Maker;
 use crate::model::Service;
@@ -7,45 +8,45 @@ use crate::model::Service;
 impl Maker<'_> {
     pub(super) fn unmeant(&mut self, path: &str, service: &Service) {
         for (key, what) in without_meaning(service) {
-            self.note(&format!("{path}.{key}"), format!("{key} has no effect here: {what}"));
+            self.note(&format!("{path}.{key}"), format!("{key} is ignored: {what}"));
         }
         for (key, what) in missing(service) {
             self.problem(
                 &format!("{path}.{key}"),
                 format!("{key}: {what} not supported yet"),
-                "leave it out, if the service works without",
+                "remove it if the service works without it",
             );
         }
     }
 }
 
-/// Keys with why they do nothing.
+/// Returns the ignored keys that are set, each with the reason.
 fn without_meaning(service: &Service) -> Vec<(&'static str, &'static str)> {
     let limits_disks = service.blkio_config.is_some() || !service.storage_opt.is_empty();
     let shares =
         [service.cpu_shares, service.cpu_quota, service.cpu_period, service.cpu_rt_period, service.cpu_rt_runtime, service.cpu_count];
     let swap = service.memswap_limit.0 != 0 || service.mem_swappiness.0 != 0;
     let all = [
-        ("blkio_config", limits_disks, "disks are not shared out yet"),
-        ("cgroup_parent", !service.cgroup_parent.is_empty(), "containers have groups of their own"),
-        ("cpu_shares", shares.iter().any(|share| *share != 0) || service.cpu_percent != 0.0, "use cpus, or deploy.resources"),
-        ("cpuset", !service.cpuset.is_empty(), "containers are not bound to processors"),
-        ("external_links", !service.external_links.is_empty(), "services find each other by name in their networks"),
-        ("isolation", !service.isolation.is_empty(), "that is for Windows"),
-        ("mac_address", !service.mac_address.is_empty(), "networks are routed"),
-        ("memswap_limit", swap, "limits of memory hold without swap"),
-        ("oom_score_adj", service.oom_kill_disable || service.oom_score_adj != 0, "the kernel chooses"),
-        ("userns_mode", !service.userns_mode.is_empty(), "containers have the users of their host"),
+        ("blkio_config", limits_disks, "disk limits are not supported yet"),
+        ("cgroup_parent", !service.cgroup_parent.is_empty(), "the cluster manages the containers' cgroups"),
+        ("cpu_shares", shares.iter().any(|share| *share != 0) || service.cpu_percent != 0.0, "use cpus or deploy.resources instead"),
+        ("cpuset", !service.cpuset.is_empty(), "containers are not pinned to CPUs"),
+        ("external_links", !service.external_links.is_empty(), "services on the same network reach each other by name"),
+        ("isolation", !service.isolation.is_empty(), "it applies only to Windows"),
+        ("mac_address", !service.mac_address.is_empty(), "networks are routed, so containers do not see each other's MAC addresses"),
+        ("memswap_limit", swap, "memory limits do not allow swap"),
+        ("oom_score_adj", service.oom_kill_disable || service.oom_score_adj != 0, "the kernel's default OOM handling applies"),
+        ("userns_mode", !service.userns_mode.is_empty(), "containers use the host's user namespace"),
     ];
     all.into_iter().filter(|(_, is_set, _)| *is_set).map(|(key, _, what)| (key, what)).collect()
 }
 
-/// Keys without which the service would be another one.
+/// Returns the unsupported keys that are set. Ignoring them would change the service's behavior.
 fn missing(service: &Service) -> Vec<(&'static str, &'static str)> {
     #[rustfmt::skip]
     let Service {
         credential_spec, gpus, models, post_start, pre_stop, provider, runtime, volumes_from,
-        // Honoured, or said above.
+        // These are supported, or reported as ignored above.
         profiles: _, annotations: _, attach: _, build: _, develop: _, blkio_config: _, cap_add: _, cap_drop: _, cgroup_parent: _,
         cpu_count: _, cpu_percent: _, cpu_period: _, cpu_quota: _, cpu_rt_period: _, cpu_rt_runtime: _, cpus: _, cpuset: _, cpu_shares: _,
         configs: _, container_name: _, depends_on: _, deploy: _, dns: _, dns_opt: _, dns_search: _, environment: _, env_file: _, expose: _,
@@ -59,13 +60,13 @@ fn missing(service: &Service) -> Vec<(&'static str, &'static str)> {
     let gpus =
         !gpus.is_empty() || service.deploy.iter().any(|deploy| deploy.resources.reservations.iter().any(|asked| !asked.devices.is_empty()));
     let all = [
-        ("credential_spec", credential_spec.is_some(), "credentials of Windows are"),
+        ("credential_spec", credential_spec.is_some(), "Windows credential specs are"),
         ("gpus", gpus, "GPUs are"),
         ("models", !models.is_empty(), "models are"),
-        ("post_start", !post_start.is_empty() || !pre_stop.is_empty(), "commands at the start and end of containers are"),
-        ("provider", provider.is_some(), "other providers than containers are"),
-        ("runtime", !runtime.is_empty(), "another runtime is"),
-        ("volumes_from", !volumes_from.is_empty(), "volumes of other containers are"),
+        ("post_start", !post_start.is_empty() || !pre_stop.is_empty(), "post_start and pre_stop hooks are"),
+        ("provider", provider.is_some(), "service providers are"),
+        ("runtime", !runtime.is_empty(), "alternative runtimes are"),
+        ("volumes_from", !volumes_from.is_empty(), "mounting the volumes of another container is"),
     ];
     all.into_iter().filter(|(_, is_set, _)| *is_set).map(|(key, _, what)| (key, what)).collect()
 }

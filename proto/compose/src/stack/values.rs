@@ -1,11 +1,11 @@
-//! The secrets and configs of a project, and where containers get them.
+//! Converts the project's secrets and configs, and their mounts in containers.
 
 use cluster_types::{ValueKind, ValueMount};
 
 use super::{Found, Maker, StackValue};
 use crate::model::{FileReference, Names, Project, Service};
 
-/// What a secret and a config have in common.
+/// The fields that secrets and configs have in common.
 struct Source<'a> {
     kind: ValueKind,
     key: &'a str,
@@ -16,7 +16,7 @@ struct Source<'a> {
     content: Option<&'a str>,
 }
 
-/// Whether builds alone use a secret: then it stays on the host that builds.
+/// Returns whether only builds use a secret. Such a secret is not stored in the cluster.
 fn is_for_builds(project: &Project, key: &str) -> bool {
     let names = |references: &[FileReference]| references.iter().any(|reference| reference.source == key);
     let in_build = |service: &Service| service.build.as_ref().is_some_and(|build| names(&build.secrets));
@@ -24,7 +24,7 @@ fn is_for_builds(project: &Project, key: &str) -> bool {
 }
 
 impl Maker<'_> {
-    /// Reads all that the project writes itself.
+    /// Reads all secrets and configs that are not external.
     pub(super) fn values(&mut self) {
         let project = &self.loaded.project;
         let secrets =
@@ -68,34 +68,35 @@ impl Maker<'_> {
         });
     }
 
-    /// What a secret or config says: a text, or else a file.
+    /// Returns the content of a secret or config: `text` if given, otherwise the contents of
+    /// `file`.
     pub(super) fn content(&mut self, path: &str, file: &str, text: Option<&str>) -> Option<Vec<u8>> {
         if let Some(text) = text {
             return Some(text.as_bytes().to_vec());
         }
         let (what, help) = match self.luggage.look(file) {
             Ok(Found::File(data, _)) => return Some(data),
-            Ok(Found::Nothing) => (format!("there is no file {file}"), ""),
-            Ok(Found::Folder) => (format!("{file} is a folder"), "name a file"),
-            Err(why) => (format!("{file} cannot be read: {why}"), ""),
+            Ok(Found::Nothing) => (format!("file not found: {file}"), ""),
+            Ok(Found::Folder) => (format!("{file} is a directory"), "use the path of a file"),
+            Err(why) => (format!("cannot read {file}: {why}"), ""),
         };
         self.problem(path, what, help);
         None
     }
 
-    /// The managers take no more. It is said here, where nothing has been written yet.
+    /// Checks the managers' size limit early, before anything has been written.
     pub(super) fn fits(&mut self, path: &str, kind: ValueKind, bytes: usize) {
         if bytes > kind.most_bytes() {
             let most = kind.most_bytes() >> 10;
             self.problem(
                 path,
-                format!("{} KiB are too many for a {}", bytes.div_ceil(1024), kind.noun()),
-                &format!("it has at most {most} KiB"),
+                format!("{} KiB is too large for a {}", bytes.div_ceil(1024), kind.noun()),
+                &format!("the limit is {most} KiB"),
             );
         }
     }
 
-    /// Where a container gets a secret or config of the project.
+    /// Converts a service's reference to a secret or config into a mount.
     pub(super) fn given(&mut self, path: &str, kind: ValueKind, reference: &FileReference) -> Option<ValueMount> {
         let project = &self.loaded.project;
         let name = match kind {
@@ -108,7 +109,7 @@ impl Maker<'_> {
             match text.parse() {
                 Ok(number) => *id = number,
                 Err(_) if text.is_empty() => {}
-                Err(_) => self.problem(path, format!("the {what} {text} is no number"), "write the number of the account"),
+                Err(_) => self.problem(path, format!("the {what} {text} is not a number"), "use a numeric ID"),
             }
         }
         mount.mode = reference.mode.map_or(mount.mode, |mode| mode.0);

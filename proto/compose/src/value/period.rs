@@ -1,4 +1,4 @@
-//! Lengths of time, as Go writes them, with days and weeks.
+//! Durations in Go's syntax, extended with days and weeks.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::node::Value;
 
-/// A length of time. It is printed as Go prints it: `1m30s`.
+/// A duration, printed in Go's format: `1m30s`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Period(pub Duration);
 
@@ -46,7 +46,7 @@ fn nanoseconds(text: &str) -> Option<u64> {
     i64::try_from(sum).ok().map(i64::unsigned_abs)
 }
 
-/// A decimal number of units. Whole ones are exact.
+/// Multiplies a decimal number by a unit. The integer part is computed exactly.
 fn times(number: &str, unit: u64) -> Option<u64> {
     let (whole, part) = number.split_once('.').unwrap_or((number, ""));
     let digits = |text: &str| text.chars().all(|letter| letter.is_ascii_digit());
@@ -55,7 +55,7 @@ fn times(number: &str, unit: u64) -> Option<u64> {
     }
     let whole = if whole.is_empty() { 0 } else { whole.parse::<u64>().ok()? };
     let part: f64 = format!("0.{part}0").parse().ok()?;
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss, reason = "less than one unit")]
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss, reason = "the fractional part is less than one unit")]
     whole.checked_mul(unit)?.checked_add((part * unit as f64) as u64)
 }
 

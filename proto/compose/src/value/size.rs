@@ -1,4 +1,4 @@
-//! Amounts of memory and modes of files.
+//! Memory sizes and file modes.
 
 use std::fmt;
 
@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use crate::node::Value;
 
-/// An amount of memory in bytes. It is printed as text, as Compose does.
+/// An amount of memory in bytes. It is printed as a string, as in Compose.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 pub struct Bytes(pub i64);
 
-/// The permissions of a file. They are printed as an octal number.
+/// File permissions, printed in octal.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 pub struct Mode(pub u32);
 
@@ -51,7 +51,8 @@ pub(super) fn read_limit(value: &Value) -> Option<Value> {
     if none { Some(Value::Int(-1)) } else { read(value) }
 }
 
-/// A number and a unit, of which only the first letter counts: `50M`, `50mb` and `50MiB` are the same.
+/// Parses a number and a unit. Only the unit's first letter matters: `50M`, `50mb` and `50MiB` are
+/// equal.
 fn bytes(text: &str) -> Option<i128> {
     let end = text.rfind(|letter: char| letter.is_ascii_digit() || letter == '.' || letter == ' ')? + 1;
     let (number, unit) = (text.get(..end)?, text.get(end..)?.to_lowercase());
@@ -63,11 +64,11 @@ fn bytes(text: &str) -> Option<i128> {
         _ => 1 + "kmgtp".find(unit.chars().next()?).filter(|_| ["", "b", "ib"].contains(&unit.get(1..).unwrap_or_default()))?,
     };
     let bytes = number * 1024f64.powi(i32::try_from(power).ok()?);
-    #[expect(clippy::cast_possible_truncation, reason = "its size is checked")]
+    #[expect(clippy::cast_possible_truncation, reason = "the range is checked")]
     (bytes < 9e18).then_some(bytes as i128)
 }
 
-/// Text is an octal number; what YAML took for a number is one already.
+/// Reads a file mode. A string is parsed as octal; an integer was already parsed by YAML.
 pub(super) fn read_mode(value: &Value) -> Option<Value> {
     let mode = match value {
         Value::Int(number) => u32::try_from(*number).ok(),

@@ -1,6 +1,7 @@
-//! Splits a command as a shell would. No shell runs, so what only a shell can do is refused, or ends the command where Compose ends it.
+//! Splits a command line like a shell. No shell is run, so, as in Compose, shell operators end the
+//! command and unquoted parentheses are rejected.
 
-/// The words of a command line. Without an end of its quotes, or with a bracket outside them, it is none.
+/// Splits a command line into arguments. Fails on an unterminated quote or an unquoted parenthesis.
 pub(crate) fn words(line: &str) -> Result<Vec<String>, String> {
     let mut words = Vec::new();
     let (mut word, mut begun) = (String::new(), false);
@@ -23,12 +24,12 @@ pub(crate) fn words(line: &str) -> Result<Vec<String>, String> {
                 continue;
             }
             (';' | '&' | '|' | '<' | '>', State::Plain) => {
-                // The number before `>` would name a stream.
+                // A number directly before `>` is a file descriptor, not an argument.
                 begun &= !(letter == '>' && word.starts_with(|first: char| first.is_ascii_digit()));
                 break;
             }
             _ => {
-                let next = state.after(letter, word.ends_with('$')).ok_or("a bracket outside of quotes")?;
+                let next = state.after(letter, word.ends_with('$')).ok_or("unquoted parenthesis")?;
                 let quotes = next != state && matches!(letter, '"' | '\'');
                 if !quotes {
                     word.push(letter);
@@ -41,7 +42,7 @@ pub(crate) fn words(line: &str) -> Result<Vec<String>, String> {
     if begun {
         words.push(word);
     }
-    if state == State::Plain { Ok(words) } else { Err("a quote has no end".to_owned()) }
+    if state == State::Plain { Ok(words) } else { Err("unterminated quote".to_owned()) }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,7 +55,7 @@ enum State {
 }
 
 impl State {
-    /// What a letter opens or ends. A bracket is only allowed behind a dollar.
+    /// Returns the state after `letter`. An opening parenthesis is allowed only after `$`.
     fn after(self, letter: char, dollar: bool) -> Option<Self> {
         Some(match (self, letter) {
             (Self::Plain, '\'') => Self::Single,

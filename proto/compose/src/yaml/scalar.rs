@@ -1,10 +1,12 @@
-//! What a scalar without quotes means. Compose follows Go's YAML, a mix of the versions 1.1 and 1.2, and users' numbers depend on it.
+//! Resolves the type of unquoted scalars. Compose uses Go's YAML library, which mixes YAML 1.1 and
+//! 1.2, and existing files depend on how it parses numbers.
 
 use saphyr_parser::{ScalarStyle, Tag};
 
 use crate::node::Value;
 
-/// The value of a scalar. A tag such as `!!str` says what it is; otherwise its look does, when it has no quotes.
+/// Returns the value of a scalar. A tag such as `!!str` sets the type; otherwise an unquoted
+/// scalar's type follows from its form.
 pub(super) fn value(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Value {
     let known = tag.filter(|tag| tag.is_yaml_core_schema()).map(|tag| tag.suffix.as_str());
     match known {
@@ -30,14 +32,15 @@ fn plain(text: &str) -> Value {
     }
 }
 
-/// Whether any YAML reader takes a text without quotes for text: also one of version 1.1, for which `yes` is true and `1:30` is ninety.
+/// Returns whether every YAML parser reads the unquoted text as a string, including YAML 1.1, in
+/// which `yes` is true and `1:30` is 90.
 pub(crate) fn is_text(text: &str) -> bool {
     let old = ["y", "n", "yes", "no", "on", "off", "<<", "="].contains(&text.to_lowercase().as_str());
     let digits = text.chars().all(|letter| letter.is_ascii_digit() || "+-:._".contains(letter));
     !old && !digits && matches!(plain(text), Value::Text(_))
 }
 
-/// A whole number: `0x1F`, `0b11`, `0o17` and `017` are others than ten's.
+/// Parses an integer, including the non-decimal forms `0x1F`, `0b11`, `0o17` and `017`.
 fn integer(text: &str) -> Option<i128> {
     let (negative, digits) = text.strip_prefix('-').map_or((false, text.strip_prefix('+').unwrap_or(text)), |digits| (true, digits));
     let prefixed = [("0x", 16), ("0X", 16), ("0b", 2), ("0B", 2), ("0o", 8), ("0O", 8)]
@@ -50,14 +53,14 @@ fn integer(text: &str) -> Option<i128> {
     (i128::from(i64::MIN)..=i128::from(u64::MAX)).contains(&number).then_some(number)
 }
 
-/// A number with a point or an exponent. Rust reads more than YAML does, such as `inf`.
+/// Parses a float. Forms that only Rust accepts, such as `inf`, are rejected.
 fn float(text: &str) -> Option<f64> {
     let looks = text.chars().all(|letter| letter.is_ascii_digit() || "+-.eE".contains(letter))
         && text.contains(|letter: char| letter.is_ascii_digit());
     text.parse().ok().filter(|number: &f64| looks && number.is_finite())
 }
 
-/// `2024-1-31`, and the same with a time behind it.
+/// Returns whether `text` is a date such as `2024-1-31`, optionally followed by a time.
 fn is_date(text: &str) -> bool {
     let mut parts = text.splitn(3, '-');
     let mut digits = |least: usize, most: usize| {
@@ -70,7 +73,7 @@ fn is_date(text: &str) -> bool {
     year.is_some_and(|rest| rest.is_empty()) && month.is_some_and(|rest| rest.is_empty()) && day.is_some_and(ends)
 }
 
-/// Whether a number is printed as another text than the one that was written.
+/// Returns whether a number is printed differently from how it was written.
 pub(super) fn changed(value: &Value, text: &str) -> bool {
     match value {
         Value::Int(whole) => whole.to_string() != text,
@@ -79,7 +82,7 @@ pub(super) fn changed(value: &Value, text: &str) -> bool {
     }
 }
 
-/// A number with a point as Go prints it: `1.10` is "1.1", `1e3` is "1000".
+/// Formats a float as Go does: `1.10` becomes "1.1" and `1e3` becomes "1000".
 pub(crate) fn number(number: f64) -> String {
     let size = number.abs();
     if number == 0.0 || (1e-4..1e21).contains(&size) {

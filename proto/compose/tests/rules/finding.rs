@@ -1,4 +1,4 @@
-//! Which files make a project, and what its name is.
+//! Tests of file discovery, project names and profiles.
 
 use cluster_compose::{Loaded, Problems, Request, load};
 
@@ -18,7 +18,7 @@ fn files_are_looked_for_here_and_above() {
     let loaded = found(&all, |request| request.folder = "/project/a/b".to_owned()).unwrap();
     assert_eq!(loaded.files, ["/project/compose.yml", "/project/docker-compose.override.yaml"]);
     assert_eq!((loaded.folder.as_str(), loaded.project.name.as_str()), ("/project", "project"));
-    assert!(loaded.warnings.iter().any(|warning| warning.what.contains("several files")));
+    assert!(loaded.warnings.iter().any(|warning| warning.what.contains("several Compose files")));
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn a_service_by_name_brings_what_it_needs() {
         loaded.map(|loaded| loaded.project.services.into_keys().collect::<String>()).map_err(|problems| problems.to_string())
     };
     assert_eq!(on("c").as_deref(), Ok("bc"));
-    assert!(on("a").unwrap_err().contains("a depends on \"b\", which is off"));
+    assert!(on("a").unwrap_err().contains("a depends on \"b\", which is disabled"));
     assert!(on("e").unwrap_err().contains("no service \"e\""));
 }
 

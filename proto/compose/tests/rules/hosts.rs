@@ -1,4 +1,4 @@
-//! What a service asks of its hosts becomes a field of its spec, or is said.
+//! Tests that a service's host access settings are converted to its spec or reported.
 
 use cluster_compose::stack::{Found, Luggage, Stack, stack};
 use cluster_types::{NetworkMode, PublishMode, Shared};
@@ -43,10 +43,10 @@ fn access_to_hosts_has_its_fields() {
 fn dockers_socket_is_for_reading_unless_the_file_says_more() {
     let socket = "volumes: ['/var/run/docker.sock:/var/run/docker.sock:ro']";
     for (keys, mounts, access, note) in [
-        (socket.to_owned(), 1, None, Some("for reading")),
+        (socket.to_owned(), 1, None, Some("read-only")),
         (format!("{socket}\nx-docker-access: full"), 1, Some("full"), None),
-        (format!("{socket}\nuse_api_socket: true\nx-docker-access: none"), 1, Some("none"), Some("no logins")),
-        ("use_api_socket: true\nx-docker-access: full".to_owned(), 1, Some("full"), Some("no logins")),
+        (format!("{socket}\nuse_api_socket: true\nx-docker-access: none"), 1, Some("none"), Some("does not pass registry credentials")),
+        ("use_api_socket: true\nx-docker-access: full".to_owned(), 1, Some("full"), Some("does not pass registry credentials")),
         ("x-docker-access: read".to_owned(), 0, Some("read"), Some("has no effect")),
     ] {
         let stack = made(&keys).unwrap();
@@ -71,18 +71,18 @@ fn a_port_of_one_address_is_open_there_alone() {
 #[test]
 fn what_has_no_meaning_is_said_and_what_would_be_missed_is_refused() {
     for (keys, said) in [
-        ("security_opt: ['apparmor:mine']", "apparmor:mine has no effect here"),
-        ("logging: {driver: splunk}", "there is no log driver splunk here"),
-        ("logging: {driver: json-file, options: {compress: 'true'}}", "compress has no effect here"),
-        ("networks: {default: {ipv6_address: 'fd00::5'}}", "addresses of IPv6 have no effect here"),
+        ("security_opt: ['apparmor:mine']", "apparmor:mine is ignored"),
+        ("logging: {driver: splunk}", "the logging driver splunk is not supported"),
+        ("logging: {driver: json-file, options: {compress: 'true'}}", "compress is ignored"),
+        ("networks: {default: {ipv6_address: 'fd00::5'}}", "ipv6_address is ignored"),
     ] {
         let notes = made(keys).unwrap().notes;
         assert!(notes.len() == 1 && notes[0].what.contains(said), "{keys}: {notes:?}");
     }
     for (keys, why) in [
-        ("pid: 'container:x'", "the processes of another container cannot be shared yet"),
-        ("network_mode: 'container:x'", "the network container:x is not known here"),
-        ("networks: {default: {ipv4_address: 10.0.0.5}}", "10.0.0.5 is in no subnet that the file gives the network"),
+        ("pid: 'container:x'", "sharing another container's PID namespace is not supported yet"),
+        ("network_mode: 'container:x'", "the network mode container:x is not supported"),
+        ("networks: {default: {ipv4_address: 10.0.0.5}}", "10.0.0.5 is not in any subnet defined for this network"),
         ("security_opt: ['seccomp:own.json']", "seccomp:own.json is not supported"),
     ] {
         let problems = made(keys).unwrap_err();
@@ -105,5 +105,5 @@ networks: {back: {ipam: {config: [{subnet: 10.9.0.0/24}]}}}";
     let address = made.services[1].networks[0].address.unwrap();
     assert_eq!((address.octets(), made.notes.len()), ([10, 9, 0, 5], 0));
     let said = of(&file.replace("'service:vpn'", "'service:vpn', ports: ['80:80']")).unwrap_err();
-    assert!(said.contains("has no ports of its own") && said.contains("publish them at services.vpn.ports"), "{said}");
+    assert!(said.contains("cannot publish ports") && said.contains("publish them in services.vpn.ports"), "{said}");
 }

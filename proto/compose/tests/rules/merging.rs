@@ -1,4 +1,4 @@
-//! What a later file does to an earlier one.
+//! Tests of how a later file is merged over an earlier one.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! What people read when something is wrong.
+//! Tests of error messages and size limits.
 
 use super::{layers, service};
 

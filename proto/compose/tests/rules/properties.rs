@@ -1,4 +1,4 @@
-//! What holds for any text.
+//! Property tests of the loader.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use proptest::test_runner::FileFailurePersistence;
 
 use super::{layers, service};
 
-/// Texts that look like Compose files more often than chance would have it.
+/// Generates random text that is biased toward Compose syntax.
 fn file() -> impl Strategy<Value = String> {
     let word = prop_oneof![
         prop::sample::select(vec![
@@ -71,7 +71,7 @@ fn file() -> impl Strategy<Value = String> {
     prop::collection::vec(word, 0..40).prop_map(|words| words.concat())
 }
 
-/// Values of keys, in any order.
+/// Generates a random set of service keys, in random order.
 fn keys() -> impl Strategy<Value = String> {
     let known = vec![
         "hostname: a",
@@ -106,7 +106,7 @@ proptest! {
         for texts in [vec![one.as_str()], vec![one.as_str(), other.as_str()]] {
             if let Err(problems) = layers(&texts) {
                 let text = problems.to_string();
-                prop_assert!(!text.is_empty() && !text.contains("does not fit"), "{text}");
+                prop_assert!(!text.is_empty() && !text.contains("does not match the model"), "{text}");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! `extends` and `include`.
+//! Tests of `extends` and `include`.
 
 use cluster_compose::{Loaded, Problems, load};
 use serde_json::json;
@@ -74,7 +74,7 @@ fn only_an_override_changes_what_is_included() {
         ("compose.override.yaml", "services: {db: {image: mine}}"),
         ("main.yaml", "include: [db.yaml]"),
     ];
-    assert!(loaded(&files).unwrap_err().to_string().contains("services.db is also in an included file"));
+    assert!(loaded(&files).unwrap_err().to_string().contains("services.db conflicts with a different definition in an included file"));
     let project = load(&request(&["main.yaml", "compose.override.yaml"]), &Files::new(&files)).unwrap().project;
     assert_eq!(project.services["db"].image, "mine");
 }
@@ -94,6 +94,6 @@ fn circles_end() {
     ];
     for files in circles {
         let problems = loaded(files).unwrap_err();
-        assert!(problems.0[0].what.contains("each other") && problems.0[0].place.is_some(), "{problems}");
+        assert!(problems.0[0].what.contains("cycle detected") && problems.0[0].place.is_some(), "{problems}");
     }
 }

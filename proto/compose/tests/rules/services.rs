@@ -1,4 +1,4 @@
-//! Values of a service, as they are written and as they are printed.
+//! Tests of how service values are normalized and printed.
 
 use serde_json::{Value, json};
 
@@ -7,7 +7,7 @@ use super::{layers, printed, service};
 #[test]
 fn values_have_one_form() {
     let cases: Vec<(&str, &str, Value)> = vec![
-        // Numbers lose what does not belong to them, as everywhere in Compose.
+        // Unquoted numbers lose their formatting, as in Compose.
         (
             "environment: {A: 1.10, B: 0755, C: yes, D: true, E: 1e3}",
             "environment",
@@ -46,7 +46,7 @@ fn values_have_one_form() {
         ("volumes: [~/a:/b/]", "volumes", {
             json!([{"type": "bind", "source": "/home/user/a", "target": "/b", "bind": {"create_host_path": true}}])
         }),
-        // One letter is a drive of another system.
+        // A single letter is a Windows drive.
         ("volumes: ['a:/x']", "volumes", json!([{"type": "volume", "target": "a:/x", "volume": {}}])),
         ("volumes: [/a:/x, /b:/x]", "volumes", {
             json!([{"type": "bind", "source": "/b", "target": "/x", "bind": {"create_host_path": true}}])
@@ -103,7 +103,7 @@ fn values_that_do_not_fit_are_refused() {
         "ulimits: {nofile: {soft: 1}}",
     ];
     for written in cases {
-        let Err(problems) = layers(&[&service(written)]) else { panic!("{written} was taken") };
+        let Err(problems) = layers(&[&service(written)]) else { panic!("{written} was accepted") };
         assert!(problems.0.iter().all(|problem| problem.place.is_some()), "{written}:\n{problems}");
     }
 }

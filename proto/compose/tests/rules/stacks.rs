@@ -1,4 +1,4 @@
-//! What becomes of files that lie beside a compose file.
+//! Tests of how local files next to a Compose file are converted.
 
 use cluster_compose::stack::{Found, Luggage, MOST_BYTES, Stack, stack};
 use cluster_compose::{Problems, load};
@@ -6,7 +6,8 @@ use cluster_types::{MountKind, ValueMount};
 
 use super::{Files, request};
 
-/// A host where files are called `*.conf`, folders `data` or `*.d`, and nothing else is.
+/// A fake machine on which `*.conf` are files, `data` and `*.d` are directories, and nothing else
+/// exists.
 struct Host;
 
 impl Luggage for Host {
@@ -24,7 +25,7 @@ impl Luggage for Host {
     }
 }
 
-/// The stack `shop` of services with one mount each.
+/// Converts a stack named `shop`, with one service per mount.
 fn shop(mounts: &[&str]) -> Result<Stack, Problems> {
     let service = |(number, mount): (usize, &&str)| format!("  s{number}: {{image: x, volumes: [\"{mount}\"]}}\n");
     let text: String = mounts.iter().enumerate().map(service).collect();
@@ -32,7 +33,7 @@ fn shop(mounts: &[&str]) -> Result<Stack, Problems> {
     stack(&loaded.unwrap(), &Host)
 }
 
-/// The mount of a service in few words: what it is, the volume's name, and the values behind it.
+/// Summarizes a service's mount: its type, the volume's name, and the configs that back it.
 fn taken(stack: &Stack, place: usize) -> String {
     let container = &stack.services[place].spec.task.container;
     let value = |value: &ValueMount| format!("{}{}", if value.fills { "<" } else { "=" }, value.name);
@@ -69,16 +70,17 @@ fn a_folder_that_one_service_writes_is_one_volume_for_all() {
     assert_eq!(values, [("shop_data.tar", Some("shop_data.folder"), 0)]);
 }
 
-/// Docker makes a folder in its place, and the program finds that where its file should be.
+/// Docker would create a directory in its place, which the program then finds instead of its file.
 #[test]
 fn a_file_that_was_forgotten_is_named() {
     for mount in ["./nginx.cnf:/etc/nginx/nginx.conf:ro", "./app.sqlite:/data/app.sqlite"] {
         let problems = shop(&[mount]).unwrap_err().to_string();
-        assert!(problems.contains("there is no ") && problems.contains("shop/compose.yaml:3"), "{problems}");
+        assert!(problems.contains("does not exist") && problems.contains("shop/compose.yaml:3"), "{problems}");
     }
 }
 
-/// What builds ask for is read on this host, under the name that they ask by; what nobody else uses does not get into the cluster.
+/// Build secrets are read locally and keyed by their target. A secret that only builds use is not
+/// stored in the cluster.
 #[test]
 fn secrets_of_builds_go_to_builds_alone() {
     let text = "name: shop\n\
@@ -96,5 +98,5 @@ fn secrets_of_builds_go_to_builds_alone() {
     let text = "services: {a: {build: {context: ., secrets: [token, gone]}}}\nsecrets: {token: {external: true}, gone: {file: ./gone}}\n";
     let loaded = load(&request(&["shop/compose.yaml"]), &Files::new(&[("shop/compose.yaml", text)])).unwrap();
     let problems = stack(&loaded, &Host).unwrap_err().to_string();
-    assert!(problems.contains("the cluster gives the secret token to no build") && problems.contains("there is no file"), "{problems}");
+    assert!(problems.contains("the secret token cannot be used in a build") && problems.contains("file not found"), "{problems}");
 }

@@ -1,4 +1,4 @@
-//! Where variables come from, and where they go.
+//! Tests of variable sources, precedence and interpolation.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,8 @@ fn the_shell_beats_files_and_the_service_beats_its_files() {
     let expected = [
         ("A", value("\"2\"")),
         ("B", value("dot dot")),
-        // A name alone takes the project's variable. When there is none, it is gone, whatever a file says.
+        // A bare name takes the project's variable. If there is none, the variable is unset, even
+        // if an `env_file` defines it.
         ("GONE", None),
         ("OWN", value("dot")),
         ("SHELL_VAR", value("shell")),
@@ -57,7 +58,7 @@ fn a_value_is_not_looked_through_again() {
 fn what_yaml_changes_is_mentioned() {
     let loaded = layers(&[&service("environment: {A: 1.10, B: 3, C: '010'}\ntty: on")]).unwrap();
     let texts: Vec<&str> = loaded.warnings.iter().map(|warning| warning.what.as_str()).collect();
-    assert_eq!(texts, ["1.10 becomes \"1.1\" in services.web.environment.A", "on means true in services.web.tty"]);
+    assert_eq!(texts, ["1.10 is interpreted as \"1.1\" in services.web.environment.A", "on is interpreted as true in services.web.tty"]);
 }
 
 #[test]

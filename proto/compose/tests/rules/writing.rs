@@ -1,4 +1,4 @@
-//! What is printed can be read again, by Compose and by any other reader of YAML.
+//! Tests that the printed YAML can be read back by Compose and by any other YAML parser.
 
 use super::layers;
 
