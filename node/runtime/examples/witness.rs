@@ -1,4 +1,5 @@
-//! libcontainer as a runtime like runc, for the test that compares containers from inside: `witness --root STATE run --bundle BUNDLE NAME`.
+//! A minimal runc-compatible runtime built on libcontainer, for the test that compares container
+//! environments: `witness --root STATE run --bundle BUNDLE NAME`.
 
 use std::error::Error;
 
@@ -7,7 +8,7 @@ use libcontainer::syscall::syscall::SyscallType;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().collect();
-    let [_, _, state, _, _, bundle, name] = arguments.as_slice() else { return Err("the arguments are not runc's".into()) };
+    let [_, _, state, _, _, bundle, name] = arguments.as_slice() else { return Err("usage: witness --root STATE run --bundle BUNDLE NAME".into()) };
     std::fs::create_dir_all(state)?;
     let builder = ContainerBuilder::new(name.clone(), SyscallType::default()).with_root_path(state)?;
     let mut container = builder.as_init(bundle).with_systemd(false).with_detach(false).build()?;

@@ -1,8 +1,10 @@
-//! Files as a tar and back, with all that they have: owners, modes, times, links, holes, extended attributes. Volumes travel so, folders that a new
-//! volume begins with, and what is copied into a container or out of it. Sockets and devices stay behind: they mean nothing elsewhere.
+//! Creates and extracts tar archives, preserving owners, modes, times, links, holes and extended
+//! attributes. Used to transfer volumes, to populate new volumes, and to copy files into and out of
+//! containers. Sockets and devices are skipped because they are meaningless on another host.
 //!
-//! Neither side trusts the other. Both work from the open folder and let the kernel refuse every way out of it, whoever changes paths meanwhile, or
-//! sends the archive. What may stand in whose place, and whether anybody uses it, is for the caller.
+//! Neither the archive nor the directory is trusted. All paths are resolved relative to an open
+//! directory and the kernel rejects any that escape it, even if the tree is modified concurrently.
+//! The caller decides what may be overwritten and checks whether it is in use.
 
 pub(crate) mod attributes;
 mod copy;
@@ -21,20 +23,21 @@ pub use pack::{pack, pack_folder, parts};
 pub(crate) use unpack::fill;
 pub use unpack::{is_archive, unpack_into, unpack_volume};
 
-/// What an extended attribute is called in a tar, as GNU tar and others have it.
+/// The prefix of PAX records that hold extended attributes, as used by GNU tar and others.
 const ATTRIBUTE: &str = "SCHILY.xattr.";
 
-/// What tells a folder from one with the same path on another host, or in another container.
+/// Returns a fingerprint that distinguishes a directory from one with the same path on another host
+/// or in another container.
 ///
 /// # Errors
-/// When there is none.
+/// Fails if the directory does not exist.
 pub fn mark(folder: &Path) -> io::Result<String> {
     use std::os::unix::fs::MetadataExt as _;
     let what = std::fs::metadata(folder)?;
     Ok(format!("{}.{}.{}.{}", what.dev(), what.ino(), what.ctime(), what.ctime_nsec()))
 }
 
-/// The cause with its path.
+/// Prefixes an error with the path that caused it.
 fn at(path: &Path, error: impl Into<io::Error>) -> io::Error {
     let error = error.into();
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))

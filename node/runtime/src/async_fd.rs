@@ -1,4 +1,4 @@
-//! Descriptors that tokio waits on.
+//! Registers file descriptors with tokio.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -6,9 +6,9 @@ use std::os::fd::OwnedFd;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// Waits for a descriptor to become readable, in the current tokio runtime.
+/// Registers a descriptor with the current tokio runtime for read readiness.
 pub(crate) fn readable(fd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
-    // SAFETY: an `OwnedFd` stays open, and is the same file, for as long as the `AsyncFd` holds it.
-    #[expect(unsafe_code, reason = "tokio asks for this promise in general; an owned descriptor keeps it")]
+    // SAFETY: an `OwnedFd` stays open and refers to the same file as long as the `AsyncFd` owns it.
+    #[expect(unsafe_code, reason = "tokio requires the descriptor to stay valid, which `OwnedFd` guarantees")]
     unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }.map_err(Into::into)
 }

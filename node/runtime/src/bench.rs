@@ -1,8 +1,10 @@
-//! `cluster bench start`: how many containers a second this host starts, and what one costs, beside other runtimes on the same bundle.
+//! Implements `cluster bench start`, which measures the container start rate and the CPU cost per
+//! container, and compares them with other runtimes.
 //!
-//! A run starts containers that end at once, a few at a time, each from prepared to ended and removed. The other runtimes get the same
-//! spec, root file system (an overlay that stays mounted for all their runs) and namespaces. CPU is this whole machine's, the kernel's
-//! workers included: it means something where nothing else runs.
+//! The benchmark runs containers that exit immediately, a few at a time, and covers everything from
+//! preparation to removal. The other runtimes get the same spec, namespaces and root file system
+//! (an overlay that stays mounted for all their runs). CPU time is measured for the whole host,
+//! including kernel workers, so it is only meaningful on an idle host.
 
 mod bundle;
 mod embedded;
@@ -15,42 +17,42 @@ use serde::Serialize;
 
 use crate::{EmbeddedRuntime, RuntimeError};
 
-/// What is measured.
+/// The parameters of the benchmark.
 #[derive(Clone)]
 pub struct StartBench {
-    /// The runtime; nothing else may run in it meanwhile.
+    /// The runtime to measure. It must not run other containers during the benchmark.
     pub runtime: EmbeddedRuntime,
-    /// Image of the containers.
+    /// The container image.
     pub image: String,
-    /// A command that ends at once with code 0.
+    /// A command that exits immediately with code 0.
     pub command: Vec<String>,
-    /// Containers for each runtime.
+    /// The number of containers to run with each runtime.
     pub containers: u32,
-    /// How many at the same time.
+    /// The number of containers to run concurrently.
     pub parallel: u32,
 }
 
-/// The figures of one runtime.
+/// The results for one runtime.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct StartFigures {
     /// `cluster`, `runc` or `crun`.
     pub runtime: String,
-    /// Containers that were started.
+    /// The number of containers started.
     pub containers: u32,
-    /// How many at the same time.
+    /// The number of containers run concurrently.
     pub parallel: u32,
-    /// Containers started, ended and removed, for each second.
+    /// The number of containers run to completion and removed per second.
     pub per_second: f64,
-    /// CPU milliseconds for one, of the whole machine.
+    /// The host-wide CPU time per container, in milliseconds.
     pub cpu_ms: f64,
-    /// Why there are no figures, when there are none.
+    /// The error, if the measurement failed.
     pub error: Option<String>,
 }
 
-/// Measures the embedded runtime and then every other one that is installed.
+/// Measures the embedded runtime, then runc and crun if they are installed.
 ///
 /// # Errors
-/// When the embedded runtime cannot run the container.
+/// Fails if the embedded runtime cannot run the container.
 pub async fn start(bench: &StartBench) -> Result<Vec<StartFigures>, RuntimeError> {
     let mut all = vec![embedded::measure(bench).await?];
     for name in ["runc", "crun"] {
@@ -62,11 +64,12 @@ pub async fn start(bench: &StartBench) -> Result<Vec<StartFigures>, RuntimeError
     Ok(all)
 }
 
-/// Runs the bench's command once in another OCI runtime, on the same spec and image, and gives what it wrote: to compare what a container
-/// sees there with what it sees here. None when that runtime is not installed.
+/// Runs the benchmark's command once in another OCI runtime, with the same spec and image, and
+/// returns its output. Tests use this to compare container environments. Returns `None` if that
+/// runtime is not installed.
 ///
 /// # Errors
-/// What the other runtime said.
+/// Returns the other runtime's error output.
 pub async fn other(bench: &StartBench, name: &str, dir: &Path) -> Result<Option<String>, String> {
     match installed(name) {
         Some(program) => tool::output(bench, &program, dir).await.map(Some),
@@ -74,12 +77,12 @@ pub async fn other(bench: &StartBench, name: &str, dir: &Path) -> Result<Option<
     }
 }
 
-/// How long the processors of this machine have been busy, from `/proc`; zero where that cannot be read.
+/// Returns the total busy time of the host's CPUs, or zero if `/proc/stat` cannot be read.
 #[must_use]
 pub fn machine_cpu() -> Duration {
     let text = std::fs::read_to_string("/proc/stat").unwrap_or_default();
     let ticks: Vec<u64> = text.split_whitespace().skip(1).map_while(|field| field.parse().ok()).collect();
-    // User, nice and system; then idle and waiting for a disk; then interrupts, hard and soft.
+    // Sum user, nice, system, irq and softirq. Skip idle and iowait.
     Duration::from_millis([0, 1, 2, 5, 6].iter().filter_map(|field| ticks.get(*field)).sum::<u64>() * 10)
 }
 

@@ -1,7 +1,8 @@
-//! The control groups of containers: where the host has them, what the kernel says of one, and taking it away.
+//! Manages the cgroups of containers.
 //!
-//! This module knows the layout (v2, v1, or the hybrid of v1 controllers with an empty v2 tree), makes a group with its limits, reads
-//! out-of-memory kills, kills what is left in a group and removes it. Called by the keeper and the agent.
+//! This module detects the host's layout (v2, v1, or the hybrid of v1 controllers and an empty v2
+//! tree), creates cgroups with their limits, reads OOM kill counts, kills remaining processes and
+//! removes cgroups. It is used by the container monitor and the agent.
 
 mod devices;
 mod entrance;
@@ -25,29 +26,31 @@ pub(crate) use entrance::Entrance;
 pub(crate) use freezer::Freezer;
 pub(crate) use guest::GuestGroup;
 
-/// Where distributions mount the hierarchies.
+/// The standard mount point of the cgroup hierarchies.
 pub(crate) const ROOT: &str = "/sys/fs/cgroup";
 
 /// Magic number of a cgroup2 file system (`CGROUP2_SUPER_MAGIC` in `linux/magic.h`).
 const CGROUP2_MAGIC: u64 = 0x6367_7270;
 
-/// How the host's hierarchies are laid out.
+/// The layout of the host's cgroup hierarchies.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Layout {
-    /// One tree with every controller.
+    /// cgroup v2: one hierarchy with every controller.
     Unified,
-    /// A tree for each v1 controller (the hybrid layout is this one too: its v2 tree has no controller that is used here).
+    /// cgroup v1: one hierarchy per controller. This includes the hybrid layout, whose v2 tree has
+    /// none of the controllers used here.
     Split {
-        /// Names of the mounted controllers' folders below `/sys/fs/cgroup`, such as `memory` or `cpu,cpuacct`.
+        /// The directory names of the mounted controllers in `/sys/fs/cgroup`, such as `memory` or
+        /// `cpu,cpuacct`.
         controllers: Vec<String>,
     },
 }
 
-/// Controllers in which a container has a group.
+/// The v1 controllers in which a container gets a cgroup.
 const CONTROLLERS: [&str; 10] = ["cpu", "cpuacct", "cpuset", "devices", "freezer", "hugetlb", "memory", "pids", "perf_event", "blkio"];
 
 impl Layout {
-    /// Looks at the host.
+    /// Detects the layout of this host.
     pub fn detect() -> io::Result<Self> {
         if u64::try_from(statfs(ROOT)?.f_type) == Ok(CGROUP2_MAGIC) {
             return Ok(Self::Unified);
@@ -64,7 +67,7 @@ impl Layout {
         Ok(Self::Split { controllers })
     }
 
-    /// The folders of a group in every hierarchy that has one.
+    /// Returns the cgroup's directory in each hierarchy.
     pub(crate) fn folders(&self, group: &str) -> Vec<PathBuf> {
         let relative = group.trim_start_matches('/');
         match self {
@@ -73,7 +76,7 @@ impl Layout {
         }
     }
 
-    /// The folder of a group in the one tree of a host that has no other.
+    /// Returns the cgroup's directory on a cgroup v2 host, or `None` on v1.
     pub(crate) fn unified(&self, group: &str) -> Option<PathBuf> {
         match self {
             Self::Unified => Some(Path::new(ROOT).join(group.trim_start_matches('/'))),
@@ -81,12 +84,13 @@ impl Layout {
         }
     }
 
-    /// The folder of a group that has a controller's files; none when the host has no such controller.
+    /// Returns the cgroup's directory for a controller, or `None` if the host lacks the controller.
     fn folder(&self, controller: &str, group: &str) -> Option<PathBuf> {
         Some(Path::new(ROOT).join(self.hierarchy(controller)?).join(group.trim_start_matches('/')))
     }
 
-    /// The folder of a controller's hierarchy below the root; none when the host has no such controller.
+    /// Returns the directory of a controller's hierarchy relative to the root, or `None` if the
+    /// host lacks the controller.
     pub(crate) fn hierarchy(&self, controller: &str) -> Option<&str> {
         match self {
             Self::Unified => Some(""),
@@ -96,7 +100,7 @@ impl Layout {
         }
     }
 
-    /// How many processes of a group the kernel killed for want of memory.
+    /// Returns the number of processes in the cgroup that the OOM killer has killed.
     pub(crate) fn oom_kills(&self, group: &str) -> u64 {
         let relative = group.trim_start_matches('/');
         let file = match self {
@@ -107,24 +111,23 @@ impl Layout {
         text.lines().find_map(|line| line.strip_prefix("oom_kill ")).and_then(|count| count.trim().parse().ok()).unwrap_or(0)
     }
 
-    /// The processes of a group and of the groups below it.
+    /// Returns the PIDs in the cgroup and its descendants.
     pub(crate) fn processes(&self, group: &str) -> Vec<i32> {
         let all: BTreeSet<i32> = self.folders(group).iter().flat_map(|folder| members(folder)).collect();
         all.into_iter().collect()
     }
 
-    /// SIGKILL to every process of a group and of the groups below it.
+    /// Sends SIGKILL to every process in the cgroup and its descendants.
     pub(crate) fn kill(&self, group: &str) {
-        // The v1 freezer and the v2 tree both list every process; one hierarchy is enough.
         for folder in self.folders(group) {
             kill_tree(&folder);
         }
     }
 
-    /// Removes a group and the groups below it. A group that is not there is fine.
+    /// Removes a cgroup and its descendants. Succeeds if it does not exist.
     ///
     /// # Errors
-    /// The first folder that could not be removed, usually because a process is still in it.
+    /// Returns the first removal error, usually because the cgroup still has a process.
     pub(crate) fn remove(&self, group: &str) -> io::Result<()> {
         let mut outcome = Ok(());
         for folder in self.folders(group) {
@@ -136,7 +139,7 @@ impl Layout {
         outcome
     }
 
-    /// Removes a parent group when nothing is in it.
+    /// Removes a parent cgroup if it is empty.
     pub(crate) fn remove_if_empty(&self, group: &str) {
         for folder in self.folders(group) {
             let _ = std::fs::remove_dir(folder);
@@ -161,7 +164,7 @@ fn remove_tree(folder: &Path) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),
     };
-    // Most have none below them, and to list a group takes longer than to remove it.
+    // Try removal first: most cgroups have no children, and listing one is slower than removing it.
     remove().or_else(|_| child_groups(folder).iter().try_for_each(|child| remove_tree(child)).and_then(|()| remove()))
 }
 

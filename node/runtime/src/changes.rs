@@ -1,4 +1,5 @@
-//! What a container has changed of its image's files: read from the folder that takes what it writes.
+//! Lists a container's file system changes relative to its image (`docker diff`) by reading the
+//! overlay's upper directory.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,29 +14,29 @@ use crate::overlay;
 use crate::record::Record;
 use crate::standalone::DOCKER_MARK;
 
-/// What every container is given.
+/// The paths that the runtime adds to every container.
 const MOUNTED: [&str; 7] = [DOCKER_MARK, "/dev", "/proc", "/sys", "/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 
-/// What became of a path, in the order of docker's numbers.
+/// The kind of change to a path, in the order of Docker's numeric values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Change {
-    /// It is another, or something in it is.
+    /// The file, or something in the directory, was modified.
     Changed,
-    /// The image does not have it.
+    /// The path does not exist in the image.
     Added,
-    /// Only the image has it.
+    /// The path exists only in the image.
     Deleted,
 }
 
-/// All changes. What was only made to mount something on is none.
+/// Returns all changes, except the mount points that the runtime created.
 ///
 /// # Errors
-/// When the disk fails.
+/// Fails on an I/O error.
 pub fn changes(record: &Record, written: &Path) -> io::Result<BTreeMap<PathBuf, Change>> {
     let image = overlay::readable(&record.layers)?;
     let (mut found, mut folders) = (BTreeMap::new(), vec![PathBuf::from("/")]);
     while let Some(folder) = folders.pop() {
-        // What cannot be read went meanwhile.
+        // Skip unreadable entries, which were removed concurrently.
         for entry in fs::read_dir(written.join(folder.strip_prefix("/").unwrap_or(&folder))).into_iter().flatten().flatten() {
             let (path, Ok(what)) = (folder.join(entry.file_name()), entry.metadata()) else { continue };
             if MOUNTED.iter().any(|mounted| path == Path::new(mounted)) {

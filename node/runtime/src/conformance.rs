@@ -1,6 +1,8 @@
-//! What every [`Runtime`] does, as a suite of cases: the fake runs it in its tests, the embedded runtime with real containers.
+//! The conformance suite for [`Runtime`] implementations. It runs against the fake runtime, and
+//! against the embedded runtime with real containers.
 //!
-//! A case returns what did not hold instead of panicking, so that the caller can say which runtime and which case it was.
+//! Cases return an error instead of panicking, so that the caller can report which runtime and
+//! which case failed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,43 +14,47 @@ use tokio::time::timeout;
 
 use crate::{ContainerConfig, ContainerEvent, LogLine, LogOptions, ProbeOutcome, Runtime, RuntimeError};
 
-/// Longest wait for something that must come. Generous: the machine may be busy.
+/// The timeout for anything that is expected to happen. It is generous because the host may be
+/// busy.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The containers that the cases are made of. The runtime must be able to prepare all but `missing` without a network.
+/// The containers that the suite uses. The runtime must be able to prepare all except `missing`
+/// without network access.
 #[derive(Debug, Clone)]
 pub struct SuiteImages {
-    /// Runs until it is stopped, and ends on its stop signal with a code that is not 0.
+    /// Runs until it is stopped, then exits with a non-zero code.
     pub sleeper: ContainerSpec,
-    /// Ends with code 7 at once.
+    /// Exits immediately with code 7.
     pub exits: ContainerSpec,
-    /// Writes `one` and `two` to stdout and `three` to stderr, then runs on or ends.
+    /// Writes `one` and `two` to stdout and `three` to stderr. It may then exit or keep running.
     pub talker: ContainerSpec,
     /// Ignores its stop signal. Its grace period should be short.
     pub stubborn: ContainerSpec,
-    /// Runs on; its health check writes something and fails with code 1.
+    /// Keeps running. Its health check writes output and exits with code 1.
     pub unhealthy: ContainerSpec,
-    /// Runs on; its health check passes, and its readiness check does not end within its time, which should be short.
+    /// Keeps running. Its health check passes, and its readiness check exceeds its timeout, which
+    /// should be short.
     pub hanging: ContainerSpec,
     /// An image that does not exist.
     pub missing: ContainerSpec,
 }
 
-/// Runs all cases, one after the other, on an empty runtime; it is empty again afterwards. The error says which case failed, and how.
+/// Runs all cases in sequence. The runtime must be empty, and is empty again afterwards. The error
+/// names the failed case and the reason.
 pub async fn conformance(runtime: &Arc<dyn Runtime>, images: &SuiteImages) -> Result<(), String> {
     let suite = Suite { runtime: runtime.as_ref(), images };
     named("an unknown container is absent", suite.unknown_is_absent()).await?;
-    named("a container lives and is removed", suite.lifecycle()).await?;
-    named("every verb may be asked twice", suite.verbs_are_idempotent()).await?;
-    named("an end by itself is told with its code", suite.exit_code()).await?;
-    named("an ended container does not start again", suite.no_second_start()).await?;
+    named("a container starts, stops and is removed", suite.lifecycle()).await?;
+    named("every operation is idempotent", suite.verbs_are_idempotent()).await?;
+    named("an exit is reported with its code", suite.exit_code()).await?;
+    named("an exited container does not restart", suite.no_second_start()).await?;
     named("a container that ignores its stop signal is killed", suite.grace()).await?;
-    named("a missing image is named", suite.missing_image()).await?;
-    named("logs are kept apart by stream, and the tail is honoured", suite.logs()).await?;
-    named("a probe tells its code and output", suite.probe()).await?;
-    named("a probe that hangs ends in time, and the container lives", suite.hanging_probe()).await?;
+    named("the error for a missing image names the image", suite.missing_image()).await?;
+    named("logs are separated by stream, and tail is respected", suite.logs()).await?;
+    named("a probe reports its exit code and output", suite.probe()).await?;
+    named("a hanging probe times out, and the container keeps running", suite.hanging_probe()).await?;
     named("all containers are listed", suite.list()).await?;
-    suite.check("nothing is left after the suite", suite.tasks().await?.is_empty())
+    suite.check("no containers remain after the suite", suite.tasks().await?.is_empty())
 }
 
 async fn named(case: &str, run: impl Future<Output = Result<(), String>>) -> Result<(), String> {
@@ -65,11 +71,11 @@ impl Suite<'_> {
         let task = TaskId::from_bits(404);
         self.check("observed as absent", self.observe(task).await?.phase == ContainerPhase::Absent)?;
         self.check(
-            "start says that it is missing",
+            "start reports that the container is missing",
             matches!(self.runtime.start(task, &[]).await, Err(RuntimeError::Missing(id)) if id == task),
         )?;
         self.check("no logs", self.runtime.logs(task, LogOptions::default()).await.is_err())?;
-        self.runtime.remove(task).await.map_err(|error| format!("removing nothing must work: {error}"))
+        self.runtime.remove(task).await.map_err(|error| format!("removing an unknown container must succeed: {error}"))
     }
 
     async fn lifecycle(&self) -> Result<(), String> {
@@ -81,8 +87,8 @@ impl Suite<'_> {
         self.check("running with a pid", running.phase == ContainerPhase::Running && running.container.pid.is_some())?;
         self.stop(task).await?;
         let ended = self.await_phase(&mut events, task, ContainerPhase::Exited).await?;
-        self.check("it ended with a code that is not 0", ended.container.exit_code.is_some_and(|code| code != 0))?;
-        self.check("no pid once it has ended", ended.container.pid.is_none())?;
+        self.check("a non-zero exit code", ended.container.exit_code.is_some_and(|code| code != 0))?;
+        self.check("no pid after the exit", ended.container.pid.is_none())?;
         self.remove(task).await
     }
 
@@ -109,7 +115,7 @@ impl Suite<'_> {
         let task = self.prepared(3, &self.images.exits).await?;
         self.start(task).await?;
         let told = async { while !matches!(events.recv().await, Ok(event) if event.task == task) {} };
-        timeout(PATIENCE, told).await.map_err(|_| "no event came for it".to_owned())?;
+        timeout(PATIENCE, told).await.map_err(|_| "no event was received for the container".to_owned())?;
         let ended = self.await_phase(&mut events, task, ContainerPhase::Exited).await?;
         self.check(&format!("code 7, not {:?}", ended.container.exit_code), ended.container.exit_code == Some(7))?;
         self.remove(task).await
@@ -120,9 +126,9 @@ impl Suite<'_> {
         let task = self.prepared(4, &self.images.exits).await?;
         self.start(task).await?;
         let first = self.await_phase(&mut events, task, ContainerPhase::Exited).await?;
-        // Whether it refuses or does nothing is its own choice.
+        // The runtime may either return an error or do nothing.
         let _ = self.runtime.start(task, &[]).await;
-        self.check("it stays as it ended", self.observe(task).await? == first)?;
+        self.check("the exited container is unchanged", self.observe(task).await? == first)?;
         self.remove(task).await
     }
 
@@ -141,8 +147,8 @@ impl Suite<'_> {
         let refused = self.runtime.prepare(&config).await;
         let named =
             matches!(&refused, Err(RuntimeError::Image { image, reason }) if *image == self.images.missing.image && !reason.is_empty());
-        self.check(&format!("the image and the cause are named, not {refused:?}"), named)?;
-        self.check("nothing came into being", self.observe(config.task).await?.phase == ContainerPhase::Absent)?;
+        self.check(&format!("an error with the image and the cause, not {refused:?}"), named)?;
+        self.check("no container was created", self.observe(config.task).await?.phase == ContainerPhase::Absent)?;
         self.remove(config.task).await
     }
 
@@ -152,17 +158,17 @@ impl Suite<'_> {
         let mut follow = self.open_logs(task, LogOptions { follow: true, ..LogOptions::default() }).await?;
         let mut lines = Vec::new();
         while lines.len() < 3 {
-            let next = timeout(PATIENCE, follow.next()).await.map_err(|_| format!("only {lines:?} came"))?;
+            let next = timeout(PATIENCE, follow.next()).await.map_err(|_| format!("timed out after receiving {lines:?}"))?;
             lines.push(next.ok_or_else(|| format!("the log ended after {lines:?}"))?.map_err(|error| error.to_string())?);
         }
         let texts = |stderr| -> Vec<&[u8]> {
             lines.iter().filter(|line: &&LogLine| line.stderr == stderr).map(|line| line.text.as_slice()).collect()
         };
         self.check("stdout has two lines in order", texts(false) == [b"one".as_slice(), b"two"])?;
-        self.check("stderr has one", texts(true) == [b"three".as_slice()])?;
+        self.check("stderr has one line", texts(true) == [b"three".as_slice()])?;
         let tail = self.open_logs(task, LogOptions { tail: Some(2), ..LogOptions::default() }).await?;
         let tail = timeout(PATIENCE, tail.count()).await.map_err(|_| "a log that is not followed must end".to_owned())?;
-        self.check(&format!("a tail of 2 gave {tail}"), tail == 2)?;
+        self.check(&format!("2 lines for a tail of 2, not {tail}"), tail == 2)?;
         self.remove(task).await
     }
 
@@ -172,21 +178,21 @@ impl Suite<'_> {
         let early = self.probe_of(task, Check::Health).await?;
         self.check(&format!("no probe before the start, not {early:?}"), matches!(early, ProbeOutcome::NotRun(_)))?;
         self.start(task).await?;
-        self.check("it is known how it is asked", self.observe(task).await?.checks.health.is_some())?;
+        self.check("the health check is reported", self.observe(task).await?.checks.health.is_some())?;
         for _ in 0..2 {
             let outcome = self.probe_of(task, Check::Health).await?;
             let told = matches!(&outcome, ProbeOutcome::Exited { code: 1, output } if !output.trim().is_empty());
             self.check(&format!("code 1 with output, not {outcome:?}"), told)?;
         }
-        self.check("a check that it does not have is refused", self.runtime.probe(task, Check::Readiness).await.is_err())?;
-        self.check("a failed probe does nothing to it", self.observe(task).await?.phase == ContainerPhase::Running)?;
+        self.check("probing an undefined check fails", self.runtime.probe(task, Check::Readiness).await.is_err())?;
+        self.check("a failed probe leaves the container running", self.observe(task).await?.phase == ContainerPhase::Running)?;
         self.stop(task).await?;
         self.await_phase(&mut events, task, ContainerPhase::Exited).await?;
         let late = self.probe_of(task, Check::Health).await?;
-        self.check(&format!("no probe after the end, not {late:?}"), matches!(late, ProbeOutcome::NotRun(_)))?;
+        self.check(&format!("no probe after the exit, not {late:?}"), matches!(late, ProbeOutcome::NotRun(_)))?;
         self.remove(task).await?;
         let missing = self.runtime.probe(task, Check::Health).await;
-        self.check(&format!("none of nothing, not {missing:?}"), matches!(missing, Err(RuntimeError::Missing(_))))
+        self.check(&format!("an error for a removed container, not {missing:?}"), matches!(missing, Err(RuntimeError::Missing(_))))
     }
 
     async fn hanging_probe(&self) -> Result<(), String> {
@@ -194,13 +200,13 @@ impl Suite<'_> {
         self.start(task).await?;
         let pid = self.observe(task).await?.container.pid;
         for _ in 0..2 {
-            let hung = timeout(PATIENCE, self.probe_of(task, Check::Readiness)).await.map_err(|_| "it never ends".to_owned())??;
-            self.check(&format!("it timed out, not {hung:?}"), matches!(hung, ProbeOutcome::TimedOut { .. }))?;
+            let hung = timeout(PATIENCE, self.probe_of(task, Check::Readiness)).await.map_err(|_| "the probe never returned".to_owned())??;
+            self.check(&format!("a timeout, not {hung:?}"), matches!(hung, ProbeOutcome::TimedOut { .. }))?;
             let passed = self.probe_of(task, Check::Health).await?;
             self.check(&format!("a pass, not {passed:?}"), matches!(passed, ProbeOutcome::Exited { code: 0, .. }))?;
         }
         let after = self.observe(task).await?;
-        self.check("the container is as before", after.phase == ContainerPhase::Running && after.container.pid == pid)?;
+        self.check("the container is unaffected", after.phase == ContainerPhase::Running && after.container.pid == pid)?;
         self.remove(task).await
     }
 
@@ -215,7 +221,7 @@ impl Suite<'_> {
         let mut listed = self.tasks().await?;
         listed.sort_unstable();
         self.check(&format!("both are listed, not {listed:?}"), listed == [first, second])?;
-        // A running container goes without a stop before it.
+        // A running container can be removed without stopping it first.
         self.remove(second).await?;
         self.remove(first).await
     }
@@ -238,7 +244,7 @@ impl Suite<'_> {
         self.runtime.stop(task).await.map_err(|error| format!("stop: {error}"))
     }
 
-    /// Removes it and looks whether it is gone.
+    /// Removes the container and checks that it is gone.
     async fn remove(&self, task: TaskId) -> Result<(), String> {
         self.runtime.remove(task).await.map_err(|error| format!("remove: {error}"))?;
         self.check("absent once removed", self.observe(task).await?.phase == ContainerPhase::Absent)?;
@@ -257,7 +263,7 @@ impl Suite<'_> {
         self.runtime.logs(task, options).await.map_err(|error| format!("logs: {error}"))
     }
 
-    /// Waits, by events alone, until the container is in a phase.
+    /// Waits for the container to reach a phase, relying on events rather than polling.
     async fn await_phase(
         &self,
         events: &mut broadcast::Receiver<ContainerEvent>,
@@ -272,11 +278,11 @@ impl Suite<'_> {
                 }
                 match events.recv().await {
                     Ok(_) | Err(broadcast::error::RecvError::Lagged(_)) => {}
-                    Err(broadcast::error::RecvError::Closed) => return Err("the runtime closed its events".to_owned()),
+                    Err(broadcast::error::RecvError::Closed) => return Err("the runtime closed its event channel".to_owned()),
                 }
             }
         };
-        timeout(PATIENCE, reached).await.map_err(|_| format!("no event brought it to {phase:?}"))?
+        timeout(PATIENCE, reached).await.map_err(|_| format!("timed out waiting for an event for phase {phase:?}"))?
     }
 }
 

@@ -1,4 +1,4 @@
-//! What files take of a disk.
+//! Measures the disk usage of a directory.
 
 use std::collections::HashSet;
 use std::fs;
@@ -8,12 +8,13 @@ use std::time::Instant;
 
 use crate::VolumeSize;
 
-/// What is in a folder, as far as it can be counted until then. Links are not followed, and files with several names count once.
+/// Returns the disk usage of a directory, or a partial result if the deadline `until` passes.
+/// Symlinks are not followed, and hard-linked files count once.
 #[must_use]
 pub fn size(folder: &Path, until: Instant) -> VolumeSize {
     let (mut bytes, mut linked, mut folders) = (0, HashSet::new(), vec![folder.to_owned()]);
     while let Some(folder) = folders.pop() {
-        // What cannot be read went meanwhile.
+        // Skip unreadable entries, which were removed concurrently.
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             if Instant::now() > until {
                 return VolumeSize { bytes, is_partial: true };

@@ -1,7 +1,9 @@
-//! What a container gets that mounts docker's socket: the daemon's, with the rights that its label names. The daemon listens; the launcher mounts.
+//! Redirects bind mounts of the Docker socket to the daemon's Docker API, with the access level set
+//! by the container's label. The daemon listens on the sockets, and the launcher mounts them.
 //!
-//! A daemon that starts again makes its socket anew, and a mounted socket would stay the old one. So the container has the socket's folder, and
-//! at the target a link to the socket in there (`shim/socket_link.rs`). Only the spec counts: an image has no say.
+//! A restarted daemon creates a new socket, but a bind mount would still refer to the old one. The
+//! container therefore mounts the socket's directory, and the mount target is a symlink into it.
+//! Only the spec's label counts; image labels are ignored.
 
 use std::fs;
 use std::io;
@@ -13,33 +15,38 @@ use cluster_types::{ContainerSpec, Mount, MountKind};
 use crate::RuntimeError;
 use crate::record::private_dir;
 
-/// The label of a container that says what it may do at the socket: `none`, `read` or `full`. Without it a task's may read, and one that
-/// somebody runs by hand may do what he may: all.
+/// The container label that sets the access level of the Docker socket: `none`, `read` or `full`.
+/// The default is `read` for tasks and `full` for standalone containers, whose creator has full
+/// access already.
 pub const DOCKER_ACCESS_LABEL: &str = "cluster.docker-access";
 
-/// The socket's name in its folder.
+/// The socket's file name.
 const NAME: &str = "docker.sock";
-/// Where a container has that folder. Not in `/run` or `/dev`: people mount over these.
+/// The mount point of the socket's directory in a container. It is outside `/run` and `/dev`,
+/// because users mount over those.
 const FOLDER: &str = "/.docker-api";
-/// Holds the target's place until the link is there.
+/// Mounted at the target until the symlink is in place.
 const STAND_IN: &str = "/dev/null";
 
-/// Whether the source of a bind mount means the socket of this host's engine. No such file need be on the host.
+/// Returns whether a bind mount source refers to the host's Docker socket. The path does not have
+/// to exist.
 #[must_use]
 pub fn is_docker_socket(source: &str) -> bool {
     let parts: Vec<&str> = source.split('/').filter(|part| !["", "."].contains(part)).collect();
     source.starts_with('/') && matches!(parts.strip_prefix(&["var"]).unwrap_or(&parts), ["run", NAME] | ["run", "cluster", NAME])
 }
 
-/// Where a daemon listens for its containers. Only root enters this folder: the sockets in it are open to every user of a container.
+/// The directory of the sockets that the daemon serves to containers. Only root can enter it,
+/// because the sockets are accessible to every user in a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DockerSockets(pub PathBuf);
 
 impl DockerSockets {
-    /// The socket for `read` or for `full`. Its folder is made, and is never removed: running containers have it.
+    /// Returns the socket path for `read` or `full` access and creates its directory. The directory
+    /// is never removed, because running containers have it mounted.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// Fails if the directory cannot be created.
     pub fn path(&self, access: &str) -> io::Result<PathBuf> {
         self.folder(access).map(|folder| folder.join(NAME))
     }
@@ -52,36 +59,38 @@ impl DockerSockets {
     }
 }
 
-/// The folder that a container gets, if it gets one.
+/// Returns the socket directory to mount into a container, if any.
 pub(crate) fn folder(sockets: Option<&DockerSockets>, spec: &ContainerSpec, is_task: bool) -> Result<Option<PathBuf>, RuntimeError> {
     let Some(sockets) = sockets.filter(|_| spec.mounts.iter().any(is_asked)) else { return Ok(None) };
-    let failed = |error| RuntimeError::Failed(format!("cannot make the folder of docker's socket: {error}"));
+    let failed = |error| RuntimeError::Failed(format!("cannot create the directory for the Docker socket: {error}"));
     match spec.labels.get(DOCKER_ACCESS_LABEL).map_or(if is_task { "read" } else { "full" }, String::as_str) {
         "none" => Ok(None),
         access @ ("read" | "full") => sockets.folder(access).map(Some).map_err(failed),
-        other => Err(RuntimeError::Rejected(format!("the label {DOCKER_ACCESS_LABEL} is `{other}`: write none, read or full"))),
+        other => Err(RuntimeError::Rejected(format!("invalid value `{other}` for label {DOCKER_ACCESS_LABEL}: must be none, read or full"))),
     }
 }
 
-/// The mounts that are made for those of a spec. The socket of a real docker on this host is never one of them.
+/// Returns the spec's mounts with the Docker socket mounts replaced. The socket of a real Docker
+/// daemon on the host is never mounted.
 pub(crate) fn mounts(spec: &ContainerSpec, folder: Option<&Path>) -> Vec<Mount> {
     let bind =
         |source: &str, target: &str| Mount { kind: MountKind::Bind { source: source.into() }, target: target.into(), read_only: true };
     let mut all: Vec<Mount> = spec.mounts.iter().filter(|mount| !is_asked(mount)).cloned().collect();
     if let Some(folder) = folder {
-        // Read-only, for all containers share it: none can take the socket away from the others, or put its own there.
+        // The directory is shared, so it is read-only to keep a container from removing or
+        // replacing the socket.
         all.push(bind(&folder.to_string_lossy(), FOLDER));
         all.extend(targets(spec).map(|target| bind(STAND_IN, target)));
     }
     all
 }
 
-/// Where a container wants the socket.
+/// Returns the paths at which the container mounts the Docker socket.
 pub(crate) fn targets(spec: &ContainerSpec) -> impl Iterator<Item = &str> {
     spec.mounts.iter().filter(|mount| is_asked(mount)).map(|mount| mount.target.as_str())
 }
 
-/// Where the socket is in a container.
+/// Returns the actual path of the socket inside a container.
 pub(crate) fn inside() -> PathBuf {
     Path::new(FOLDER).join(NAME)
 }

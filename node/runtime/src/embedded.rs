@@ -1,8 +1,9 @@
-//! The embedded runtime: real containers without another daemon.
+//! The embedded runtime, which runs real containers without a separate daemon.
 //!
-//! Here the agent's side: one object for each container, found again on disk after a restart, and the verbs of [`Runtime`]. Whatever must
-//! outlive the agent, or must not happen in a process with threads, is in [`crate::shim`]. Nothing here polls: a keeper's end is an event
-//! of its process descriptor.
+//! This module is the agent's side. It tracks each container, recovers them from disk after a
+//! restart, and implements [`Runtime`]. Everything that must outlive the agent or cannot run in a
+//! multi-threaded process is in [`crate::shim`]. Nothing is polled: the exit of a container monitor
+//! is detected through its pidfd.
 
 mod adopt;
 mod attach;
@@ -57,10 +58,10 @@ use crate::{
 use container::Container;
 use spawner::Spawner;
 
-/// Events that a reader may be behind before it is told that it lagged.
+/// The number of events that a subscriber can fall behind before it gets a lag error.
 const EVENTS: usize = 4096;
 
-/// Runs containers on this host. Clones share it.
+/// Runs containers on this host. Clones share the same state.
 #[derive(Clone)]
 pub struct EmbeddedRuntime {
     shared: Arc<Shared>,
@@ -72,7 +73,7 @@ struct Shared {
     boot: String,
     spawner: Spawner,
     containers: Mutex<BTreeMap<TaskId, Arc<Container>>>,
-    /// One verb at a time for each container.
+    /// Serializes the operations on each container.
     verbs: Mutex<BTreeMap<TaskId, Arc<tokio::sync::Mutex<()>>>>,
     events: broadcast::Sender<ContainerEvent>,
     is_shutting_down: std::sync::atomic::AtomicBool,
@@ -81,19 +82,20 @@ struct Shared {
 }
 
 impl EmbeddedRuntime {
-    /// Opens the state below the data directory, takes over every container that an earlier agent left, and removes what nobody owns.
+    /// Opens the state in the data directory, adopts the containers that a previous agent left, and
+    /// removes orphaned resources.
     ///
     /// # Errors
-    /// Without root, without control groups, or when the state cannot be used.
+    /// Fails if the process is not root, cgroups are unavailable, or the state cannot be used.
     pub async fn open(config: EmbeddedConfig) -> Result<Self, RuntimeError> {
         if !rustix::process::geteuid().is_root() {
-            return Err(RuntimeError::Failed("containers need root: run the daemon as root".to_owned()));
+            return Err(RuntimeError::Failed("running containers requires root: run the daemon as root".to_owned()));
         }
-        make_dirs(&config.data_dir).map_err(failed("make the runtime's directory"))?;
-        private_dir(&config.volumes_dir).and_then(|()| volumes::clear(&config.volumes_dir)).map_err(failed("open the volumes"))?;
+        make_dirs(&config.data_dir).map_err(failed("create the runtime directory"))?;
+        private_dir(&config.volumes_dir).and_then(|()| volumes::clear(&config.volumes_dir)).map_err(failed("open the volumes directory"))?;
         let layout = Layout::detect().map_err(failed("read /sys/fs/cgroup"))?;
-        let boot = boot_id().map_err(failed("read the boot id"))?;
-        let spawner = Spawner::new(&config.shim).map_err(failed("copy the shim's program"))?;
+        let boot = boot_id().map_err(failed("read the boot ID"))?;
+        let spawner = Spawner::new(&config.shim).map_err(failed("copy the shim binary"))?;
         let shared = Shared {
             config,
             layout,
@@ -110,7 +112,8 @@ impl EmbeddedRuntime {
         Ok(runtime)
     }
 
-    /// The folder with what a container wrote outside of its mounts: it can be a layer once that has ended.
+    /// Returns the container's overlay upper directory, which holds its writes outside of mounts.
+    /// It can be committed as a layer after the container exits.
     #[must_use]
     pub fn written(&self, task: TaskId) -> PathBuf {
         self.shared.folder(task).upper()
@@ -122,12 +125,12 @@ impl EmbeddedRuntime {
         outside_scope
     }
 
-    /// Where everything is kept.
+    /// Returns the runtime's data directory.
     pub(crate) fn data_dir(&self) -> &Path {
         &self.shared.config.data_dir
     }
 
-    /// What a container without a network would be started from; nothing is prepared.
+    /// Builds the record for a container without a network, but does not prepare the container.
     pub(crate) async fn record_of(&self, config: &ContainerConfig) -> Result<Record, RuntimeError> {
         let (image, _) = self.shared.config.images.ensure(&config.spec.container.image).await?;
         Ok(prepare::record(&self.shared, config, image, None))
@@ -137,18 +140,19 @@ impl EmbeddedRuntime {
 fn make_dirs(data_dir: &Path) -> std::io::Result<()> {
     let containers = data_dir.join("containers");
     private_dir(&containers)?;
-    // ext4 then gives each container a part of the disk of its own. In one part it may search past all files that were deleted of late, for each
-    // new one. Other file systems refuse the hint.
+    // With `TOPDIR`, ext4 puts each container in a separate block group. Within a single group,
+    // every inode allocation may have to scan past all recently deleted inodes. Other file systems
+    // reject the flag.
     let containers = std::fs::File::open(containers)?;
     let _ = ioctl_getflags(&containers).and_then(|flags| ioctl_setflags(&containers, flags | IFlags::TOPDIR));
     if let Err(error) = crate::floor::lay(data_dir) {
-        // A full disk must not keep the agent from the containers that run.
-        tracing::warn!(%error, "the layer below all images is not laid: containers start a little slower");
+        // A full disk must not prevent the agent from managing running containers.
+        tracing::warn!(%error, "failed to create the base layer; containers will start slightly more slowly");
     }
     Ok(())
 }
 
-/// Names what was being done when a step failed.
+/// Returns a function that wraps an error with the action that failed.
 fn failed<E: std::fmt::Display>(what: &'static str) -> impl FnOnce(E) -> RuntimeError {
     move |error| RuntimeError::Failed(format!("cannot {what}: {error}"))
 }
@@ -168,13 +172,14 @@ impl Shared {
         if scope::is_used(&self.layout) { in_scope } else { outside_scope }
     }
 
-    /// Both places where containers can be: those that an earlier version started are outside the scope.
+    /// Returns both possible parent cgroups. Containers started by an earlier version are outside
+    /// the scope.
     fn cgroup_parents(&self) -> [String; 2] {
         ["", scope::CGROUP].map(|base| format!("{base}/cluster-{}", self.config.tag))
     }
 
     fn map(&self) -> MutexGuard<'_, BTreeMap<TaskId, Arc<Container>>> {
-        // Nothing panics while it holds the lock, so a poisoned map is a whole one.
+        // No code panics while holding the lock, so the map is consistent even if it is poisoned.
         self.containers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -188,7 +193,7 @@ impl Shared {
     }
 
     fn tell(&self, task: TaskId) {
-        // Nobody listening is fine.
+        // Sending fails only if there are no subscribers.
         let _ = self.events.send(ContainerEvent { task });
     }
 }

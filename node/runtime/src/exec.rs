@@ -1,4 +1,5 @@
-//! What a user runs in a container beside its own process: how it is asked for, and how its caller holds it.
+//! Types for running an additional process in a container: the request, and the client's handle to
+//! the process.
 
 use std::fmt;
 
@@ -8,22 +9,24 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::RuntimeError;
 
-/// A process that is wanted in a running container. It is what the container's own process is, but for what is said here.
+/// A request to run a process in a running container. Anything not set here is the same as for the
+/// container's main process.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Exec {
-    /// The program, found as the container would find it, and its arguments.
+    /// The program and its arguments. The program is looked up inside the container.
     pub command: Vec<String>,
-    /// `KEY=VALUE`, later than the container's.
+    /// Environment variables as `KEY=VALUE`. They override the container's.
     pub env: Vec<String>,
-    /// Working directory; the container's when absent.
+    /// The working directory. Defaults to the container's.
     pub dir: Option<String>,
-    /// `user[:group]`; the container's when absent.
+    /// The user as `user[:group]`. Defaults to the container's.
     pub user: Option<String>,
-    /// It has a terminal of this size.
+    /// If set, the process gets a terminal of this size.
     pub terminal: Option<TerminalSize>,
-    /// It runs on without its caller, and without streams.
+    /// Whether the process runs in the background, without streams.
     pub detached: bool,
-    /// What it has started runs on when it ends by itself, until the container ends.
+    /// Whether child processes keep running after the process exits normally, until the container
+    /// exits.
     #[serde(default)]
     pub spares: bool,
 }
@@ -31,32 +34,33 @@ pub struct Exec {
 /// The size of a terminal, in characters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct TerminalSize {
-    /// Lines.
+    /// The number of rows.
     pub rows: u16,
-    /// Characters of a line.
+    /// The number of columns.
     pub columns: u16,
 }
 
-/// What a caller does to a process beside its streams.
+/// A control message from the client to a process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Control {
-    /// His terminal has another size.
+    /// Resizes the terminal.
     Size(TerminalSize),
-    /// A signal by its name, such as `SIGINT`.
+    /// Sends a signal, given by name such as `SIGINT`.
     Signal(String),
 }
 
-/// A process in a container, as its caller holds it. Whoever drops `ended` wants it no longer: it is killed, with all that it started.
+/// The client's handle to a process in a container. Dropping `ended` kills the process and all its
+/// descendants.
 pub struct Execution {
-    /// Its standard input. Dropped, it ends.
+    /// The standard input. Dropping it sends end-of-file.
     pub input: Box<dyn AsyncWrite + Send + Unpin>,
-    /// Its standard output; with a terminal, all that it prints.
+    /// The standard output. With a terminal, this includes standard error.
     pub output: Box<dyn AsyncRead + Send + Unpin>,
-    /// Its standard error.
+    /// The standard error.
     pub errors: Box<dyn AsyncRead + Send + Unpin>,
-    /// Gives its terminal another size, or it a signal.
+    /// Resizes the terminal or sends a signal.
     pub control: Box<dyn Fn(Control) + Send + Sync>,
-    /// Its exit code: 0 to 255.
+    /// Resolves to the exit code, from 0 to 255.
     pub ended: BoxFuture<'static, Result<i32, RuntimeError>>,
 }
 

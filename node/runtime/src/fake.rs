@@ -1,16 +1,16 @@
-//! A runtime without containers: for simulations, the agent's tests and `cluster bench agents`.
+//! An in-memory runtime for simulations, the agent's tests and `cluster bench agents`.
 //!
-//! It does what the trait says, at once and the same each time; how a container behaves follows from its image's name:
+//! Operations are immediate and deterministic. The image name selects how a container behaves:
 //!
-//! | image | behaviour |
+//! | image | behavior |
 //! |---|---|
-//! | `fake/exit-7` | ends with code 7 as soon as it is started |
-//! | `fake/missing` | cannot be prepared: there is no such image |
-//! | `fake/slow` | its image never arrives |
-//! | `fake/rejected` | cannot be prepared: this host cannot run it |
-//! | `fake/unstartable` | is prepared and then fails to start |
-//! | `fake/stubborn` | ignores its stop signal, so it ends by SIGKILL (137) at once |
-//! | `fake/talk` | writes each of its arguments as a line, those that begin with `!` to stderr |
+//! | `fake/exit-7` | exits with code 7 as soon as it starts |
+//! | `fake/missing` | cannot be prepared because the image does not exist |
+//! | `fake/slow` | the image pull never finishes |
+//! | `fake/rejected` | cannot be prepared because the host cannot run it |
+//! | `fake/unstartable` | is prepared but fails to start |
+//! | `fake/stubborn` | ignores its stop signal and is killed immediately (137) |
+//! | `fake/talk` | writes each argument as a line, to stderr if it starts with `!` |
 //! | `fake/unhealthy` | runs until it is stopped, and its health checks fail |
 //! | `fake/hanging` | runs until it is stopped, and its readiness checks hang |
 //! | any other | runs until it is stopped (143) |
@@ -32,33 +32,34 @@ use crate::{
     ContainerConfig, ContainerEvent, Exec, Execution, ImageHold, LogLine, LogOptions, LogStream, ProbeOutcome, Runtime, RuntimeError, Usage,
 };
 
-/// Events that a reader may be behind before it is told that it lagged. Small: a fleet has thousands of these.
+/// The number of events that a subscriber can fall behind before it gets a lag error. It is small
+/// because simulations create thousands of runtimes.
 const EVENTS: usize = 16;
 
-/// Containers in memory.
+/// A [`Runtime`] whose containers exist only in memory.
 #[derive(Debug)]
 pub struct FakeRuntime {
     containers: Mutex<BTreeMap<TaskId, FakeContainer>>,
     starts: Mutex<BTreeMap<TaskId, u32>>,
     probes: Mutex<BTreeMap<TaskId, Probes>>,
-    /// Images that were fetched ahead, each as long as somebody holds it.
+    /// Prefetched images. An entry is live while its lease is held.
     ahead: Mutex<BTreeMap<String, Weak<()>>>,
     events: broadcast::Sender<ContainerEvent>,
 }
 
-/// How the probes of a fake container go.
+/// The scripted result of a fake container's probes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum FakeProbe {
-    /// They pass.
+    /// Probes pass.
     #[default]
     Passes,
-    /// They fail with code 1 and this output.
+    /// Probes fail with code 1 and this output.
     Fails(String),
-    /// They take as long as they may.
+    /// Probes time out.
     Hangs,
 }
 
-/// Of one container.
+/// The probe scripts and counters of one container.
 #[derive(Debug, Default)]
 struct Probes {
     how: BTreeMap<Check, FakeProbe>,
@@ -72,7 +73,7 @@ struct FakeContainer {
     behaviour: Behaviour,
     observed: Observed,
     lines: Vec<LogLine>,
-    /// Its followers wait on this; none once it has ended.
+    /// Sends new log lines to followers. `None` after the container has exited.
     grown: Option<broadcast::Sender<LogLine>>,
 }
 
@@ -93,13 +94,13 @@ impl Default for FakeRuntime {
 }
 
 impl FakeRuntime {
-    /// A runtime with no container.
+    /// Creates an empty runtime.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Lets a running container end by itself.
+    /// Makes a running container exit with `code`.
     pub fn exit(&self, task: TaskId, code: i32) {
         if let Some(container) = self.lock().get_mut(&task) {
             container.exit(code);
@@ -107,35 +108,37 @@ impl FakeRuntime {
         self.tell(task);
     }
 
-    /// Loses a container as if its files had been deleted behind the agent's back.
+    /// Removes a container as if its files had been deleted externally.
     pub fn lose(&self, task: TaskId) {
         self.lose_silently(task);
         self.tell(task);
     }
 
-    /// Loses a container, and the event as well.
+    /// Like `lose`, but without sending an event.
     pub fn lose_silently(&self, task: TaskId) {
         self.lock().remove(&task);
     }
 
-    /// How often a task's container was really started, over all its lives.
+    /// Returns how many times a container was actually started for a task, including removed
+    /// containers.
     #[must_use]
     pub fn starts(&self, task: TaskId) -> u32 {
         self.starts.lock().unwrap_or_else(PoisonError::into_inner).get(&task).copied().unwrap_or_default()
     }
 
-    /// How a task's probes go from now on, also before it has a container.
+    /// Sets the result of a task's future probes. The container does not have to exist yet.
     pub fn set_probe(&self, task: TaskId, check: Check, how: FakeProbe) {
         self.probes().entry(task).or_default().how.insert(check, how);
     }
 
-    /// How many probes of a task were begun, and how many of them ran at the same time at most.
+    /// Returns the number of probes started for a task, and the highest number that ran
+    /// concurrently.
     #[must_use]
     pub fn probed(&self, task: TaskId) -> (u32, u32) {
         self.probes().get(&task).map(|probes| (probes.count, probes.most)).unwrap_or_default()
     }
 
-    /// The images that were fetched ahead and are held.
+    /// Returns the prefetched images whose leases are still held.
     #[must_use]
     pub fn ahead(&self) -> Vec<String> {
         let ahead = self.ahead.lock().unwrap_or_else(PoisonError::into_inner);
@@ -146,13 +149,13 @@ impl FakeRuntime {
         self.probes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether there is anything of a container.
+    /// Returns whether a container exists, in any phase.
     #[must_use]
     pub fn has(&self, task: TaskId) -> bool {
         self.lock().contains_key(&task)
     }
 
-    /// The containers that run.
+    /// Returns the running containers.
     #[must_use]
     pub fn running(&self) -> Vec<TaskId> {
         let runs = |container: &FakeContainer| container.observed.phase == ContainerPhase::Running;
@@ -160,12 +163,12 @@ impl FakeRuntime {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, FakeContainer>> {
-        // Nothing panics while it holds the lock, so a poisoned map is a whole one.
+        // No code panics while holding the lock, so the map is consistent even if it is poisoned.
         self.containers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn tell(&self, task: TaskId) {
-        // Nobody listening is fine.
+        // Sending fails only if there are no subscribers.
         let _ = self.events.send(ContainerEvent { task });
     }
 
@@ -175,7 +178,7 @@ impl FakeRuntime {
 }
 
 impl FakeContainer {
-    /// Whether it was really started now.
+    /// Starts the container. Returns false if it was already started.
     fn start(&mut self) -> Result<bool, RuntimeError> {
         if self.observed.phase != ContainerPhase::Prepared {
             return Ok(false);
@@ -203,7 +206,7 @@ impl FakeContainer {
 
     fn write(&mut self, line: &str) {
         let text = line.strip_prefix('!').unwrap_or(line).as_bytes().to_vec();
-        // Line numbers stand for moments: no clock is read here.
+        // Line numbers serve as timestamps, so that no clock is needed.
         let at_ns = self.lines.len() as u64 + 1;
         let line = LogLine { at_ns, stderr: line.starts_with('!'), text, partial: false };
         self.lines.push(line.clone());
@@ -211,7 +214,7 @@ impl FakeContainer {
     }
 }
 
-/// What the image's name asks for.
+/// Returns the behavior that the image name selects.
 fn behaviour(spec: &ContainerSpec) -> Result<Behaviour, RuntimeError> {
     let name = spec.image.split([':', '@']).next().unwrap_or_default();
     let scripted = name.strip_prefix("fake/").unwrap_or_default();
@@ -219,7 +222,7 @@ fn behaviour(spec: &ContainerSpec) -> Result<Behaviour, RuntimeError> {
         return Ok(Behaviour::Exits(code));
     }
     match scripted {
-        "missing" => Err(RuntimeError::Image { image: spec.image.clone(), reason: "there is no such image".to_owned() }),
+        "missing" => Err(RuntimeError::Image { image: spec.image.clone(), reason: "no such image".to_owned() }),
         "rejected" => Err(RuntimeError::Rejected("the fake host cannot run it".to_owned())),
         "unstartable" => Ok(Behaviour::Unstartable),
         "stubborn" => Ok(Behaviour::Stubborn),
@@ -228,7 +231,7 @@ fn behaviour(spec: &ContainerSpec) -> Result<Behaviour, RuntimeError> {
     }
 }
 
-/// The spec's checks: a fake image has none.
+/// Returns the spec's checks. Fake images define none.
 fn checks(spec: &ContainerSpec) -> Arc<Checks> {
     let readiness = spec.readiness.as_ref().and_then(|readiness| readiness.resolve(None));
     Arc::new(Checks { health: spec.health.resolve(None), readiness })
@@ -245,7 +248,7 @@ impl Runtime for FakeRuntime {
 
     async fn fetch_ahead(&self, image: &str) -> Result<ImageHold, RuntimeError> {
         if image == "fake/missing" {
-            return Err(RuntimeError::Image { image: image.to_owned(), reason: "there is no such image".to_owned() });
+            return Err(RuntimeError::Image { image: image.to_owned(), reason: "no such image".to_owned() });
         }
         let hold = Arc::new(());
         self.ahead.lock().unwrap_or_else(PoisonError::into_inner).insert(image.to_owned(), Arc::downgrade(&hold));
@@ -300,7 +303,7 @@ impl Runtime for FakeRuntime {
             return Err(RuntimeError::Rejected("the fake container has no such check".to_owned()));
         };
         if observed.phase != ContainerPhase::Running {
-            return Ok(ProbeOutcome::NotRun("the container does not run".to_owned()));
+            return Ok(ProbeOutcome::NotRun("the container is not running".to_owned()));
         }
         let probe = {
             let mut probes = self.probes();
@@ -324,7 +327,7 @@ impl Runtime for FakeRuntime {
     async fn exec(&self, task: TaskId, exec: Exec) -> Result<Execution, RuntimeError> {
         match self.with(task, |container| container.observed.phase)? {
             ContainerPhase::Running => Ok(exec::execute(&exec)),
-            _ => Err(RuntimeError::Rejected("the container does not run".to_owned())),
+            _ => Err(RuntimeError::Rejected("the container is not running".to_owned())),
         }
     }
 
@@ -337,7 +340,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn connect(&self, task: TaskId, port: u16) -> Result<TcpStream, RuntimeError> {
-        // What a test serves on this machine's own loopback.
+        // Connect to a server that the test runs on the host's loopback interface.
         self.with(task, |_| ())?;
         TcpStream::connect((std::net::Ipv4Addr::LOCALHOST, port)).await.map_err(|error| RuntimeError::Failed(error.to_string()))
     }

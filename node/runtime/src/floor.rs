@@ -1,18 +1,19 @@
-//! The floor: a layer below every image, with the files over which each container has its own mounted. An image that lacks one would else have it
-//! made at each start, with a copy of the folder above it. What an image has there covers the floor's.
+//! The base layer, which lies below every image and has the files that serve as mount points in
+//! each container. Without it, an image that lacks one of them would need it created, and its
+//! parent directory copied up, at every start. The image's own files take precedence.
 
 use std::fs;
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-/// Its folder, beside that of the containers.
+/// The name of the layer's directory in the data directory.
 pub(crate) const NAME: &str = "floor";
 
 const FOLDERS: [&str; 2] = ["", "etc"];
 const FILES: [&str; 3] = ["etc/hostname", "etc/hosts", "etc/resolv.conf"];
 
-/// Makes what is missing of it. Called when a runtime is opened.
+/// Creates any missing parts of the layer. Called when a runtime is opened.
 pub(crate) fn lay(data_dir: &Path) -> io::Result<()> {
     let floor = data_dir.join(NAME);
     let make = |name: &str, mode, make: fn(&Path) -> io::Result<()>| {

@@ -1,9 +1,11 @@
-//! What the generic resources of a task add to its container: variables that name them, device nodes, and what CDI specs ask for.
+//! Resolves a task's generic resources to the environment variables, device nodes and mounts that
+//! its container gets.
 //!
-//! `host` adds what a spec gives of its host by name.
+//! The `host` module adds the host devices that a spec lists.
 //!
-//! Looked up when the container is prepared, and kept in its record. An instance that is the path of a device becomes that device; one that
-//! is a CDI name (`vendor.com/class=name`) becomes what its spec says; any other is a name and nothing more.
+//! Resources are resolved when the container is prepared, and the result is stored in its record.
+//! An instance that is a device path becomes that device. A CDI name (`vendor.com/class=name`) is
+//! resolved through its CDI spec. Any other instance only appears in the environment variables.
 
 mod cdi;
 pub(crate) mod host;
@@ -14,53 +16,54 @@ use std::path::Path;
 use cluster_types::GenericGrant;
 use serde::{Deserialize, Serialize};
 
-/// Where CDI specs are looked for, the more important first.
+/// The directories searched for CDI specs, highest priority first.
 pub(crate) const CDI_DIRS: [&str; 2] = ["/var/run/cdi", "/etc/cdi"];
 
-/// What is added to a container.
+/// The additions to a container's configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Edits {
-    /// `KEY=VALUE`, later than those of image and spec.
+    /// Environment variables as `KEY=VALUE`. They override those of the image and the spec.
     pub env: Vec<String>,
-    /// Device nodes that it may use.
+    /// The device nodes that the container may use.
     pub devices: Vec<Device>,
-    /// Paths of the host that it sees.
+    /// The host paths to mount.
     pub mounts: Vec<BindMount>,
 }
 
 /// A device node in a container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Device {
-    /// Its path in the container.
+    /// The path in the container.
     pub path: String,
-    /// A block device, or else a character device.
+    /// True for a block device, false for a character device.
     pub block: bool,
-    /// Major number.
+    /// The major number.
     pub major: i64,
-    /// Minor number.
+    /// The minor number.
     pub minor: i64,
-    /// Of `rwm`: read, write, make.
+    /// A subset of `rwm`: read, write, mknod.
     pub access: String,
-    /// Mode of the node.
+    /// The permission bits of the node.
     pub mode: u32,
-    /// Its owner.
+    /// The owner's user ID.
     pub uid: u32,
-    /// Its group.
+    /// The owner's group ID.
     pub gid: u32,
 }
 
 /// A bind mount in a container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BindMount {
-    /// On the host.
+    /// The path on the host.
     pub source: String,
-    /// In the container.
+    /// The path in the container.
     pub target: String,
-    /// As OCI runtimes take them.
+    /// The mount options, in OCI format.
     pub options: Vec<String>,
 }
 
-/// What a grant adds. The error names what is missing on this host.
+/// Returns the additions for a task's generic resources. The error names the device that is missing
+/// on this host.
 pub(crate) fn edits(grant: &GenericGrant, cdi_dirs: &[&Path]) -> Result<Edits, String> {
     let mut edits = Edits::default();
     for (kind, names) in grant {
@@ -79,13 +82,13 @@ pub(crate) fn edits(grant: &GenericGrant, cdi_dirs: &[&Path]) -> Result<Edits, S
     Ok(edits)
 }
 
-/// `fpga.x` as `FPGA_X`.
+/// Converts a resource kind for use in a variable name: `fpga.x` becomes `FPGA_X`.
 fn variable(kind: &str) -> String {
     kind.chars().map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_uppercase() } else { '_' }).collect()
 }
 
 impl Device {
-    /// A device of the host, as it is there.
+    /// Describes the host device `host`, to be created at `path` in the container.
     fn on_host(host: &str, path: &str) -> Result<Self, String> {
         let metadata = std::fs::metadata(host).map_err(|error| format!("cannot use the device {host}: {error}"))?;
         let kind = metadata.file_type();

@@ -1,7 +1,9 @@
-//! Runs the containers of a node.
+//! The container runtime of a node.
 //!
-//! [`Runtime`] is what the agent sees; it knows nothing of services, managers or desired states. Two things implement it: the
-//! [`fake`] for simulations and benchmarks, and the embedded runtime (a keeper process for each container). Both pass the same conformance suite.
+//! The agent uses the [`Runtime`] trait, which is independent of services, managers and desired
+//! states. There are two implementations: [`fake`], for simulations and benchmarks, and the
+//! embedded runtime, which runs one monitor process per container. Both pass the same conformance
+//! suite.
 
 pub mod allocator;
 pub mod archive;

@@ -1,8 +1,9 @@
-//! The log of a container: numbered files of records, one record a line.
+//! Container logs, stored as numbered files with one record per line.
 //!
-//! The keeper (see [`crate::shim`]) writes it, so that no line is lost when the agent dies; the agent only reads the files. Nothing that a
-//! reader does can hold a container up. `format` is the record, `writer` splits a stream into lines and rotates, `reader` serves
-//! `tail`, `since` and `follow`, `send` is the reader that sends them on.
+//! The container monitor (see [`crate::shim`]) writes the log, so no lines are lost if the agent
+//! dies. The agent only reads the files, so a slow reader never blocks a container. `format`
+//! defines the record, `writer` splits streams into lines and rotates files, `reader` implements
+//! `tail`, `since` and `follow`, and `send` forwards lines to remote log drivers.
 
 mod changes;
 pub(crate) mod files;
@@ -11,15 +12,15 @@ pub(crate) mod reader;
 pub(crate) mod send;
 pub(crate) mod writer;
 
-/// Longest line in one record, in bytes; a longer one is cut and marked partial.
+/// The maximum length of a line in one record. Longer lines are split and marked as partial.
 pub(crate) const MAX_LINE: usize = 16 * 1024;
 
-/// How much log is kept.
+/// The log rotation limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct LogLimits {
-    /// A file that reached this size, in bytes, is followed by a new one.
+    /// The size in bytes at which a new file is started.
     pub file_bytes: u64,
-    /// Files kept; at least 1.
+    /// The number of files to keep, at least 1.
     pub files: u64,
 }
 
@@ -30,7 +31,7 @@ impl Default for LogLimits {
 }
 
 impl LogLimits {
-    /// These, but for what a spec says.
+    /// Returns these limits with the spec's overrides applied.
     pub(crate) fn of(self, logging: &cluster_types::Logging) -> Self {
         Self { file_bytes: logging.file_bytes().unwrap_or(self.file_bytes), files: logging.files().unwrap_or(self.files) }
     }

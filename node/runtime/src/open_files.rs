@@ -1,5 +1,5 @@
-//! How many files this process may have open. A daemon takes all that it can get, for its clients; containers keep the limit that it was
-//! started with, since programs with `select` break on a high one.
+//! Manages the open-file limit (`RLIMIT_NOFILE`). The daemon raises it to serve many clients.
+//! Containers keep the original limit, because programs that use `select` break with a high one.
 
 use std::io;
 use std::sync::OnceLock;
@@ -9,19 +9,19 @@ use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit, setrlimit};
 /// The limit before it was raised.
 static GIVEN: OnceLock<Rlimit> = OnceLock::new();
 
-/// Raises the soft limit to the hard one.
+/// Raises the soft limit to the hard limit.
 ///
 /// # Errors
-/// When the kernel refuses; the limit stays then.
+/// Fails if the kernel rejects the change. The limit is then unchanged.
 pub fn raise() -> io::Result<()> {
     let given = GIVEN.get_or_init(|| getrlimit(Resource::Nofile));
     Ok(setrlimit(Resource::Nofile, Rlimit { current: given.maximum, ..*given })?)
 }
 
-/// Gives a process the limit that this one was started with: a child, or this one before it becomes another program.
+/// Restores the original limit for a child process, or for this process before it calls `exec`.
 ///
 /// # Errors
-/// When there is no such process.
+/// Fails if the process does not exist.
 pub fn restore(process: u32) -> io::Result<()> {
     let Some(given) = GIVEN.get() else { return Ok(()) };
     prlimit(Pid::from_raw(process.cast_signed()), Resource::Nofile, *given)?;

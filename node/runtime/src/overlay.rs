@@ -1,8 +1,8 @@
-//! Overlay mounts for containers and builds. They are returned as descriptors of detached mounts, which
-//! disappear when the descriptor is closed.
+//! Overlay mounts for containers and builds. They are returned as descriptors of detached mounts,
+//! which disappear when the descriptor is closed.
 //!
-//! Linux 6.8 accepts layers one at a time (`lowerdir+`). Older kernels need `mount(2)`, and therefore a
-//! mount point in a private mount namespace: see `legacy`.
+//! Linux 6.8 accepts layers one at a time (`lowerdir+`). Older kernels need `mount(2)`, and
+//! therefore a mount point in a private mount namespace: see `legacy`.
 
 mod legacy;
 
@@ -17,7 +17,8 @@ use rustix::mount::{
     move_mount,
 };
 
-/// Features that a kernel may enable by default. With them the upper directory would not be a complete layer.
+/// Features that a kernel may enable by default. With them the upper directory would not be a
+/// complete layer.
 const DISABLED: [&str; 4] = ["redirect_dir", "metacopy", "index", "xino"];
 
 /// The directories of an overlay mount.
@@ -41,8 +42,8 @@ impl Overlay {
     /// `lowerdir+`, and for paths of more than 255 bytes.
     pub(crate) fn try_detached(&self) -> io::Result<Option<OwnedFd>> {
         let context = fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
-        // Before Linux 6.5 every option is accepted here, and unknown ones cause errors in the kernel
-        // log when the mount is created. Later kernels reject them at once and silently.
+        // Before Linux 6.5 every option is accepted here, and unknown ones cause errors in the
+        // kernel log when the mount is created. Later kernels reject them at once and silently.
         if fsconfig_set_flag(&context, "no-such-option").is_ok() {
             return Ok(None);
         }
@@ -74,13 +75,13 @@ impl Overlay {
         if upper.is_volatile { fsconfig_set_flag(context, "volatile") } else { Ok(()) }
     }
 
-    /// The kernel reports most reasons for a refusal only in its log.
+    /// Adds hints to a mount error, because the kernel reports most causes only in its log.
     fn explain(&self, error: Errno) -> io::Error {
         let hint = match (&self.upper, error) {
             (Some(upper), Errno::INVAL) => format!("{} must be on a local file system such as ext4 or XFS; ", upper.dir.display()),
             _ => String::new(),
         };
-        let message = format!("the kernel refused an overlay of {} layers: {error} ({hint}`dmesg` shows the reason)", self.lower.len());
+        let message = format!("failed to mount an overlay of {} layers: {error} ({hint}`dmesg` shows the reason)", self.lower.len());
         io::Error::new(error.kind(), message)
     }
 }

@@ -1,8 +1,10 @@
-//! What is kept on disk of one container, in a folder of its own below the runtime's: enough to start it, and to find it again after the
-//! agent died. The agent writes `container.json`, the shim `state.json` and `exit.json`.
+//! The on-disk state of a container. Each container has a directory with enough information to
+//! start it and to recover it after an agent crash. The agent writes `container.json`; the shim
+//! writes `state.json` and `exit.json`.
 //!
-//! The usual life of a task forces nothing to the disk. After a power loss every container has ended; one whose end was not told by then counts as lost, as
-//! if the power had gone a moment earlier.
+//! Nothing is synced to disk during a task's normal lifecycle. After a power loss every container
+//! has exited, and one whose exit had not been reported counts as lost, as if the power had failed
+//! slightly earlier.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -22,54 +24,56 @@ use crate::log::LogLimits;
 use crate::process_id::ProcessId;
 use crate::spec::{ImageSettings, wanted_mounts};
 
-/// Everything that a start needs.
+/// Everything needed to start a container.
 ///
-/// Read again by later versions of the agent, which must find its containers: a new field needs a serde default, and none is ever renamed.
+/// Later versions of the agent read this record to recover containers, so new fields need a serde
+/// default and fields must never be renamed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// What the agent asked for.
+    /// The configuration that the agent requested.
     pub config: ContainerConfig,
-    /// Names the image in the node's store.
+    /// The image's ID in the node's store.
     pub image_id: String,
     /// The image's own settings.
     pub image: ImageSettings,
-    /// Unpacked layers, lowest first.
+    /// The unpacked layer directories, lowest first.
     pub layers: Vec<PathBuf>,
-    /// Network namespace to join; the host's, or a new one, when absent (see the spec's network mode).
+    /// The network namespace to join. If `None`, the spec's network mode selects the host's
+    /// namespace or a new one.
     pub netns: Option<PathBuf>,
-    /// Its first address.
+    /// The container's first IP address.
     pub address: Option<String>,
-    /// Its control group, from the root of each hierarchy.
+    /// The cgroup path, relative to the root of each hierarchy.
     pub cgroup: String,
-    /// How control groups are laid out here.
+    /// The host's cgroup layout.
     pub layout: Layout,
-    /// Host name in the container.
+    /// The container's hostname.
     pub hostname: String,
-    /// How much log is kept.
+    /// The log rotation limits.
     pub log: LogLimits,
-    /// Host-mode ports, with their real numbers.
+    /// The host-mode ports, with the port numbers actually assigned.
     pub ports: Vec<PublishedPort>,
-    /// The boot that it was prepared in.
+    /// The ID of the boot in which the container was prepared.
     pub boot: String,
-    /// Its checks, the image's part included.
+    /// The health and readiness checks, merged with the image's.
     #[serde(default)]
     pub checks: Checks,
-    /// What its generic resources add to it.
+    /// The devices, mounts and environment variables added for generic resources and host devices.
     #[serde(default)]
     pub edits: Edits,
-    /// Where the node keeps volumes.
+    /// The node's volumes directory.
     #[serde(default)]
     pub volumes: PathBuf,
-    /// What is in its anonymous volumes, by their targets.
+    /// The contents of anonymous volumes, by mount target.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub trees: BTreeMap<String, Tree>,
-    /// The folder with the socket that it gets for docker's.
+    /// The directory of the Docker API socket that is mounted into the container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub docker_socket: Option<PathBuf>,
 }
 
 impl Record {
-    /// Where something is mounted in it beyond what every container has.
+    /// Returns the container's mount points, other than those that every container has.
     #[must_use]
     pub fn targets(&self) -> Vec<String> {
         let mounts = wanted_mounts(self).into_iter().map(|mount| mount.target);
@@ -79,40 +83,42 @@ impl Record {
     }
 }
 
-/// Files of other layers than the container's own. What is written there goes with it.
+/// A file or directory from layers other than the container's image. Writes to it are discarded
+/// with the container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tree {
-    /// Unpacked layers, lowest first.
+    /// The unpacked layer directories, lowest first.
     pub layers: Vec<PathBuf>,
-    /// What is shown of them: a file or a folder.
+    /// The path of the file or directory within the layers.
     pub source: String,
 }
 
-/// A container that was started: written by the shim before the start is reported.
+/// The contents of `state.json`, which the shim writes before it reports the start.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Started {
-    /// The process that waits for it and keeps its log.
+    /// The container monitor, which waits for the container and writes its log.
     pub(crate) keeper: ProcessId,
     /// PID 1 of the container.
     pub(crate) init: ProcessId,
-    /// When, in milliseconds since the epoch.
+    /// The start time in milliseconds since the epoch.
     pub(crate) at: u64,
 }
 
-/// How a container ended.
+/// The contents of `exit.json`, which describes how a container exited.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Exit {
-    /// 0 to 255; 128 + signal when a signal ended it.
+    /// The exit code, from 0 to 255. It is 128 plus the signal number if a signal killed the
+    /// container.
     pub(crate) code: i32,
-    /// Whether the kernel killed a process of it for want of memory.
+    /// Whether the OOM killer killed one of the container's processes.
     pub(crate) oom: bool,
-    /// When, in milliseconds since the epoch.
+    /// The exit time in milliseconds since the epoch.
     pub(crate) at: u64,
-    /// What there is to say beyond the code.
+    /// An explanation in addition to the exit code.
     pub(crate) error: Option<String>,
 }
 
-/// The paths inside a container's folder.
+/// A container's state directory and the paths inside it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Folder(pub(crate) PathBuf);
 
@@ -126,39 +132,39 @@ impl Folder {
     pub(crate) fn exit(&self) -> PathBuf {
         self.0.join("exit.json")
     }
-    /// Locked while a start is under way.
+    /// The file that is locked while a start is in progress.
     pub(crate) fn lock(&self) -> PathBuf {
         self.container()
     }
-    /// The socket of its keeper, for those who attach to it.
+    /// The monitor's socket for attaching clients.
     pub(crate) fn door(&self) -> PathBuf {
         self.0.join("attach")
     }
-    /// Where the launcher mounts a file system in memory that only it sees.
+    /// The staging directory, where the launcher mounts a private tmpfs.
     pub(crate) fn stage(&self) -> PathBuf {
         self.0.join("stage")
     }
-    /// Mount point of the root file system, on the stage.
+    /// The mount point of the root file system in the staging directory.
     pub(crate) fn root(&self) -> PathBuf {
         self.stage().join("root")
     }
-    /// Its secrets and configs, on the stage.
+    /// The secrets and configs in the staging directory.
     pub(crate) fn values(&self) -> PathBuf {
         self.stage().join("values")
     }
-    /// One of its volumes by its place among them, on the stage.
+    /// The staging mount point of the volume with index `place`.
     pub(crate) fn volume(&self, place: usize) -> PathBuf {
         self.stage().join(format!("volume-{place}"))
     }
-    /// What leads to docker's socket, on the stage.
+    /// The symlink to the Docker socket in the staging directory.
     pub(crate) fn socket_link(&self) -> PathBuf {
         self.stage().join("docker.sock")
     }
-    /// The data of those that go with it.
+    /// The data of the volumes that are removed with the container.
     pub(crate) fn own_volumes(&self) -> PathBuf {
         self.0.join("volumes")
     }
-    /// What lies below the image of every container of its runtime.
+    /// The runtime's base layer, which lies below every image.
     pub(crate) fn floor(&self) -> PathBuf {
         self.0.ancestors().nth(2).unwrap_or(&self.0).join(floor::NAME)
     }
@@ -179,12 +185,12 @@ impl Folder {
     }
 }
 
-/// Makes a folder that only root may enter; one that is there is fine.
+/// Creates a directory that only root can enter. Succeeds if it already exists.
 pub(crate) fn private_dir(path: &Path) -> io::Result<()> {
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
-/// Replaces a JSON file in one step. With `durable` it also survives a power loss.
+/// Atomically replaces a JSON file. With `durable`, the change is synced to disk.
 pub(crate) fn save<T: Serialize>(path: &Path, value: &T, durable: bool) -> io::Result<()> {
     let next = path.with_extension("next");
     let mut file = File::options().create(true).truncate(true).write(true).mode(0o600).open(&next)?;
@@ -199,7 +205,7 @@ pub(crate) fn save<T: Serialize>(path: &Path, value: &T, durable: bool) -> io::R
     }
 }
 
-/// Reads a JSON file; none when it is not there.
+/// Reads a JSON file. Returns `None` if it does not exist.
 pub(crate) fn load<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     match std::fs::read(path) {
         Ok(bytes) => Ok(Some(serde_json::from_slice(&bytes).map_err(io::Error::other)?)),
@@ -208,7 +214,7 @@ pub(crate) fn load<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     }
 }
 
-/// Names this boot of the host.
+/// Returns the ID of the current boot.
 pub(crate) fn boot_id() -> io::Result<String> {
     Ok(std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned())
 }
@@ -217,7 +223,7 @@ pub(crate) fn boot_id() -> io::Result<String> {
 mod tests {
     use super::*;
 
-    /// An agent finds the containers that another version started.
+    /// An agent must be able to recover containers that an earlier version started.
     #[test]
     fn the_containers_of_each_earlier_version_are_known() {
         fn all<T: DeserializeOwned>(name: &str) -> Vec<T> {

@@ -1,7 +1,7 @@
 //! Probes the kernel features that containers need, without changing the host.
 //!
-//! The kernel's version is not consulted: distributions backport features, and a sandbox around the
-//! daemon can block them.
+//! The kernel version is not checked, because distributions backport features and a sandbox around
+//! the daemon can block them.
 
 use std::io;
 use std::path::Path;
@@ -18,7 +18,7 @@ use crate::{seccomp, shim};
 pub struct Missing {
     /// The feature and the error of its probe. It completes the sentence "this host lacks ...".
     pub what: String,
-    /// What the operator can do.
+    /// The remedy to suggest to the operator.
     pub fix: &'static str,
 }
 
@@ -27,10 +27,10 @@ const NEWER_KERNEL: &str =
 const STANDARD_KERNEL: &str = "install the distribution's standard kernel with all its modules, and reboot";
 const MOUNT_CGROUPS: &str = "mount cgroup v2 writable: mount -t cgroup2 cgroup2 /sys/fs/cgroup";
 
-/// Checks this host. The caller must be root.
+/// Checks that this host can run containers. The caller must be root.
 ///
 /// # Errors
-/// The first feature that is missing.
+/// Returns the first feature that is missing.
 pub fn check() -> Result<(), Missing> {
     check_system_calls()?;
     // This also loads the modules.

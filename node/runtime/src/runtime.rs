@@ -1,6 +1,7 @@
-//! The runtime trait: what an agent may ask of a container runtime, and what it hears from it.
+//! The [`Runtime`] trait, through which the agent controls containers, and its configuration, event
+//! and error types.
 //!
-//! All verbs are idempotent: after a crash the agent simply asks again.
+//! All operations are idempotent, so the agent can repeat them after a crash.
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,195 +19,209 @@ use crate::archive::Copy;
 use crate::exec::{Exec, Execution};
 use crate::usage::{Usage, VolumeSize};
 
-/// What a container is made from.
+/// The configuration of a container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerConfig {
-    /// Its task; also the container's id.
+    /// The task ID, which is also the container's ID.
     pub task: TaskId,
-    /// Its service.
+    /// The ID of the task's service.
     pub service: ServiceId,
-    /// `web.3`: its name for people, and its host name where the spec gives none.
+    /// The display name, such as `web.3`. It is also the default hostname.
     pub name: String,
-    /// What to run.
+    /// The task spec.
     pub spec: Arc<TaskSpec>,
-    /// Host-mode ports to open.
+    /// The host-mode ports to publish.
     pub ports: Vec<PublishedPort>,
-    /// Its address in each of its networks.
+    /// The container's address in each of its networks.
     #[serde(default)]
     pub addresses: Vec<TaskAddress>,
-    /// The generic resources that it is given.
+    /// The generic resources assigned to the container.
     #[serde(default)]
     pub generic: GenericGrant,
-    /// The task whose network it shares.
+    /// The network parent: the task whose network namespace this container shares.
     #[serde(default)]
     pub beside: Option<TaskId>,
-    /// It belongs to no task, though it has the id of one.
+    /// Set for a standalone container, which has a task ID but belongs to no task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standalone: Option<Standalone>,
 }
 
 impl ContainerConfig {
-    /// Whether what it writes outside its mounts is to outlive a loss of power.
+    /// Returns whether the container's writable layer must survive a power loss.
     pub(crate) fn is_lasting(&self) -> bool {
         self.standalone.as_ref().is_some_and(|standalone| standalone.is_lasting)
     }
 }
 
-/// While it lives, an image stays on the host.
+/// Protects an image from removal until it is dropped.
 pub type ImageHold = Box<dyn Any + Send + Sync>;
 
-/// A container changed by itself or at last did what it was asked: look at it again.
+/// A notification that a container's state has changed. The subscriber should call
+/// [`Runtime::observe`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ContainerEvent {
-    /// Which.
+    /// The container's ID.
     pub task: TaskId,
 }
 
-/// Which lines of a log are wanted.
+/// Selects the lines of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LogOptions {
-    /// Whether the stream goes on with new lines until the container is gone.
+    /// Whether to keep streaming new lines until the container exits or is removed.
     pub follow: bool,
-    /// Lines from the end; none is all.
+    /// The number of lines from the end, or `None` for all.
     pub tail: Option<u64>,
-    /// Only lines at or after this moment, in nanoseconds since the epoch.
+    /// Only include lines at or after this time, in nanoseconds since the epoch.
     pub since_ns: Option<u64>,
 }
 
-/// One line that a container wrote.
+/// One line of a container's output.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogLine {
-    /// When the runtime read it, in nanoseconds since the epoch.
+    /// The time at which the runtime read the line, in nanoseconds since the epoch.
     pub at_ns: u64,
-    /// Whether it came from stderr.
+    /// Whether the line came from stderr.
     pub stderr: bool,
-    /// Without its line end.
+    /// The text, without the trailing newline.
     pub text: Vec<u8>,
-    /// The line was longer than 16 KiB and goes on in the next one.
+    /// Whether the line exceeded 16 KiB and continues in the next record.
     pub partial: bool,
 }
 
-/// How a probe went. Its output is what it wrote to stdout and stderr, at most `limits::PROBE_BYTES`.
+/// The result of a probe. The output combines stdout and stderr, up to `limits::PROBE_BYTES`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProbeOutcome {
-    /// It ended by itself.
+    /// The probe exited.
     Exited {
-        /// 0 is a pass; 128 + signal when a signal ended it.
+        /// The exit code, where 0 means success. It is 128 plus the signal number if a signal
+        /// killed the probe.
         code: i32,
-        /// What it wrote.
+        /// The probe's output.
         output: String,
     },
-    /// It took longer than its check allows, and was killed with everything that it had started.
+    /// The probe exceeded its timeout and was killed with all its descendants.
     TimedOut {
-        /// What it wrote until then.
+        /// The output up to the timeout.
         output: String,
     },
-    /// It could not be run, as the text says: the container has ended, or the host could not. This says nothing of the container.
+    /// The probe could not be run, because the container has exited or the host failed. This does
+    /// not indicate the container's health.
     NotRun(String),
 }
 
-/// Lines as they come.
+/// A stream of log lines.
 pub type LogStream = BoxStream<'static, Result<LogLine, RuntimeError>>;
 
-/// Why a runtime could not do what it was asked. The texts end up in `service ps`.
+/// An error from a runtime operation. The messages are shown in `service ps`.
 #[derive(Debug, thiserror::Error)]
 pub enum RuntimeError {
-    /// The image is not here and could not be fetched; the text is the true cause.
+    /// The image is not on this host and could not be pulled.
     #[error("image {image}: {reason}")]
     Image {
-        /// As the spec names it.
+        /// The image reference from the spec.
         image: String,
-        /// Why.
+        /// The underlying cause.
         reason: String,
     },
-    /// The spec cannot be run on this host: it would fail again.
+    /// The spec cannot run on this host. Retrying will not help.
     #[error("{0}")]
     Rejected(String),
-    /// Something on the host failed: it may go better on a retry or elsewhere.
+    /// An operation on the host failed. It may succeed on a retry or on another node.
     #[error("{0}")]
     Failed(String),
-    /// There is no such container.
-    #[error("there is no container {0}")]
+    /// The container does not exist.
+    #[error("no such container: {0}")]
     Missing(TaskId),
 }
 
 /// A container runtime.
 #[async_trait]
 pub trait Runtime: Send + Sync + 'static {
-    /// Brings a container's image here, as long as a download may take. It stays while the result lives, so [`Runtime::prepare`] finds it.
+    /// Pulls a container's image, which can take a long time. The returned lease keeps the image
+    /// available for [`Runtime::prepare`].
     async fn fetch(&self, _: &ContainerConfig) -> Result<ImageHold, RuntimeError> {
         Ok(Box::new(()))
     }
 
-    /// Brings an image here for containers that are to come. It stays while the result lives.
+    /// Pulls an image for future containers. The returned lease protects it from removal.
     async fn fetch_ahead(&self, image: &str) -> Result<ImageHold, RuntimeError>;
 
-    /// Makes the root file system, and fetches the image where it is still missing: phase `Prepared`.
+    /// Creates a container in the `Prepared` phase, pulling its image if necessary.
     async fn prepare(&self, config: &ContainerConfig) -> Result<(), RuntimeError>;
 
-    /// Starts a prepared container: phase `Running` when it returns (or `Exited` already, for a short one). `values` are the contents of its
-    /// secrets and configs, in the order of its spec; they are written to no disk.
+    /// Starts a prepared container. On return its phase is `Running`, or `Exited` if it was
+    /// short-lived. `values` are the contents of its secrets and configs, in spec order; they are
+    /// never written to disk.
     async fn start(&self, task: TaskId, values: &[Payload]) -> Result<(), RuntimeError>;
 
-    /// Sends the stop signal and, after the spec's grace period, SIGKILL. Returns at once; the exit comes as an event.
+    /// Sends the stop signal, followed by SIGKILL after the spec's grace period. Returns
+    /// immediately; the exit is reported as an event.
     async fn stop(&self, task: TaskId) -> Result<(), RuntimeError>;
 
-    /// Stops all containers, standalone ones included, because the host is shutting down. Returns when they have exited; none starts afterwards.
+    /// Stops all containers, standalone ones included, because the host is shutting down. Returns
+    /// when they have exited; none starts afterwards.
     async fn stop_for_shutdown(&self) {}
 
-    /// Removes every trace of a container, running or not: processes, mounts, cgroup, network, logs.
+    /// Removes a container, even a running one, with its processes, mounts, cgroup, network and
+    /// logs.
     async fn remove(&self, task: TaskId) -> Result<(), RuntimeError>;
 
-    /// Runs one of a container's checks inside of it, as the container's own process would run. Nothing of the probe is left when it returns.
-    /// One probe at a time for each container: a second one waits.
+    /// Runs one of a container's checks inside it, with the same settings as its main process. All
+    /// of the probe's processes have exited when this returns. Probes of one container run one at a
+    /// time.
     async fn probe(&self, task: TaskId, check: Check) -> Result<ProbeOutcome, RuntimeError>;
 
-    /// Runs what a user asked for inside of a container that runs, beside its own process.
+    /// Runs an additional process in a running container.
     async fn exec(&self, task: TaskId, exec: Exec) -> Result<Execution, RuntimeError>;
 
-    /// The streams of a container's own process, from now on. It goes on when they are dropped, and whether or not they are read; it has an
-    /// input where its spec says so.
+    /// Attaches to the streams of a container's main process. The container keeps running whether
+    /// they are read or dropped. Input is connected only if the spec enables it.
     async fn attach(&self, task: TaskId) -> Result<Execution, RuntimeError>;
 
-    /// Copies files into or out of a container that runs: a tar on the streams of what does it.
+    /// Copies files into or out of a running container. The tar archive is transferred on the
+    /// returned streams.
     async fn copy(&self, task: TaskId, copy: Copy) -> Result<Execution, RuntimeError>;
 
-    /// Connects to a port of a container that runs, from inside its network.
+    /// Connects to a port of a running container from inside its network namespace.
     async fn connect(&self, task: TaskId, port: u16) -> Result<TcpStream, RuntimeError>;
 
-    /// What a container is now; phase `Absent` when the runtime has nothing of it.
+    /// Returns a container's current status. The phase is `Absent` for an unknown container.
     async fn observe(&self, task: TaskId) -> Result<Observed, RuntimeError>;
 
-    /// Every container of a task that the runtime has something of, also those of an earlier life of the agent.
+    /// Lists the containers of all tasks, including those created before the agent restarted.
     async fn list(&self) -> Result<Vec<TaskId>, RuntimeError>;
 
-    /// Containers that changed, from now on. A reader that lags behind is told so by the channel and must observe all.
+    /// Subscribes to container changes. A subscriber that gets a lag error must observe all
+    /// containers again.
     fn events(&self) -> tokio::sync::broadcast::Receiver<ContainerEvent>;
 
-    /// What the host uses now, and its running containers: those of these tasks, or all.
+    /// Returns the current resource usage of the host and of the running containers in `of`, or of
+    /// all by default.
     async fn usage(&self, of: Option<&BTreeSet<TaskId>>) -> Usage;
 
-    /// How much is in these volumes of the host; nothing of those that are not here.
+    /// Returns the sizes of the named volumes, omitting those that are not on this host.
     async fn volume_sizes(&self, _: &[String]) -> BTreeMap<String, VolumeSize> {
         BTreeMap::new()
     }
 
-    /// Deletes a volume's data, unless a container uses it. One that is not here is deleted.
+    /// Deletes a volume's data. Fails if a container uses the volume, and succeeds if the volume
+    /// does not exist.
     async fn remove_volume(&self, _: &str) -> Result<(), RuntimeError> {
         Ok(())
     }
 
-    /// The data of a volume as a tar, on the output of what packs it. Containers may use it meanwhile.
+    /// Streams a volume's data as a tar archive on the returned output. Containers may keep using
+    /// the volume.
     async fn export_volume(&self, name: &str) -> Result<Execution, RuntimeError> {
-        Err(RuntimeError::Failed(format!("it has no data of volume `{name}`")))
+        Err(RuntimeError::Failed(format!("this node has no data for volume `{name}`")))
     }
 
-    /// Makes a tar the data of a volume: all of it or nothing, also when this is dropped before its end. Data that is there goes only with
-    /// `replace`, and none while a container uses it.
+    /// Atomically imports a tar archive as a volume's data, even if the future is dropped. Existing
+    /// data is replaced only with `replace`, and never while a container uses the volume.
     async fn import_volume(&self, _: &str, _: Box<dyn Read + Send>, _replace: bool) -> Result<(), RuntimeError> {
-        Err(RuntimeError::Failed("it keeps no volumes".to_owned()))
+        Err(RuntimeError::Failed("this runtime does not support volumes".to_owned()))
     }
 
-    /// The lines of a container that is not removed.
+    /// Streams a container's log, which is available until the container is removed.
     async fn logs(&self, task: TaskId, options: LogOptions) -> Result<LogStream, RuntimeError>;
 }

@@ -1,8 +1,9 @@
-//! The system call filter of a container: Docker's default profile, compiled to BPF without a C library.
+//! The system call filter of a container: Docker's default seccomp profile, compiled to BPF without
+//! libseccomp.
 //!
-//! `profile` lists the rules by name, `abi` numbers the calls, and `filter` compiles the result. This module
-//! selects the rules for a capability set, and also writes them as the OCI section that other runtimes read in
-//! benchmarks and comparisons.
+//! `profile` lists the rules by name, `abi` numbers the calls, and `filter` compiles the result.
+//! This module selects the rules for a capability set, and also writes them as the OCI section that
+//! other runtimes read in benchmarks and comparisons.
 
 mod abi;
 mod filter;
@@ -20,10 +21,10 @@ use profile::{ALWAYS, ALWAYS_32_BIT, CONDITIONAL, Test, WITH_CAPABILITY};
 
 pub(crate) use filter::probe;
 
-/// Restricts the calling process and its descendants to the calls of a capability set.
+/// Restricts the calling process and its descendants to the calls that a capability set allows.
 ///
 /// # Errors
-/// The kernel refuses the filter. The container must not run then.
+/// Fails if the kernel rejects the filter. The container must not run in that case.
 pub(crate) fn load(capabilities: &Capabilities) -> io::Result<()> {
     filter::load(&program(abi::NATIVE, capabilities)?)
 }
@@ -38,7 +39,7 @@ fn program(abis: &[Abi], capabilities: &Capabilities) -> io::Result<Vec<libc::so
     filter::compile(architectures)
 }
 
-/// The verdicts by name. Calls that are not listed are forbidden.
+/// Returns the verdicts by call name. Calls that are not listed are forbidden.
 fn rules(capabilities: &Capabilities) -> BTreeMap<&'static str, Verdict> {
     let conditional = CONDITIONAL.iter().map(|(name, tests)| (*name, Verdict::AllowIf(tests)));
     // C libraries fall back to `clone` after ENOSYS, but not after EPERM.
@@ -49,7 +50,7 @@ fn rules(capabilities: &Capabilities) -> BTreeMap<&'static str, Verdict> {
     rules
 }
 
-/// The same rules as the `linux.seccomp` section of an OCI spec.
+/// Returns the same rules as the `linux.seccomp` section of an OCI spec.
 pub(crate) fn oci_section(capabilities: &Capabilities) -> Value {
     let (mut allowed, mut entries) = (Vec::new(), Vec::new());
     for (name, verdict) in rules(capabilities) {

@@ -1,19 +1,25 @@
-//! The processes between the agent and its containers. All of them are this program, started once as `shim` and then forked.
+//! The shim: the processes between the agent and its containers. All of them run this binary, which
+//! is started once as `shim` and then forked.
 //!
 //! ```text
-//! agent ── spawner ─┬─ keeper (one for each container) ── launcher, then PID 1 of the container
-//!                   ├─ prober (one for each probe) ─────── a check inside the container
-//!                   └─ attendant (one for each `exec`) ─── what a user runs inside the container
+//! agent ── spawner ─┬─ monitor (one per container) ──── launcher, then PID 1
+//!                   ├─ prober (one per probe) ───────── the check's command
+//!                   └─ exec supervisor (one per exec) ─ the user's command
 //! ```
 //!
-//! - The *spawner* is single-threaded, so that it may fork, and runs from a sealed copy of the program in memory: what a container can reach
-//!   through `/proc/1/exe` cannot be written (CVE-2019-5736). It ends with the agent.
-//! - A *keeper* leads a session of its own and outlives the agent. It is the container's parent: it keeps the log, waits, and writes how
-//!   the container ended. Being a fork that touches little, it shares nearly all of its memory with the other keepers.
-//! - The *launcher* is born in new namespaces, and makes the container around itself.
-//! - A *prober* runs one check inside a running container, kills what is left of it, and ends. An *attendant* does so for what a user runs, and
-//!   kills it when the user is gone.
-//! - *PID 1* is a small init that reaps and forwards signals, or with `--init=false` the program itself.
+//! - The *spawner* is single-threaded, so that it can fork safely. It runs from a sealed in-memory
+//!   copy of the binary, so a container cannot overwrite the binary through `/proc/1/exe`
+//!   (CVE-2019-5736). It exits with the agent.
+//! - A *container monitor* runs in its own session and outlives the agent. It is the container's
+//!   parent: it writes the log, waits for the container and records its exit. It is a fork that
+//!   writes to few pages, so it shares nearly all its memory with the other monitors. Its process
+//!   name is `cluster-keep`.
+//! - The *launcher* is created in new namespaces and sets up the container from the inside.
+//! - A *prober* runs one check inside a running container, kills any processes that the check
+//!   leaves, and exits. An *exec supervisor* does the same for a user's command, and kills it if
+//!   the client disconnects.
+//! - *PID 1* is a small init that reaps children and forwards signals. With `--init=false` it is
+//!   the container's command.
 
 mod attach;
 mod copy;
@@ -47,7 +53,7 @@ use std::os::fd::AsFd;
 
 use nix::sys::signal::Signal;
 
-pub(crate) use attach::call as call_keeper;
+pub(crate) use attach::call as call_monitor;
 pub(crate) use init::NOT_STARTED;
 pub(crate) use keeper::{UNKNOWN_CODE, UNKNOWN_END};
 pub use landing::place;
@@ -58,17 +64,19 @@ use keeper::Given;
 use message::{Received, Verb};
 use void::Void;
 
-/// How strongly the kernel spares the spawner and the keepers when memory runs out; the containers themselves have 0.
+/// The `oom_score_adj` of the spawner and the monitors, which protects them from the OOM killer.
+/// Containers have 0.
 const OOM_SCORE: &str = "-900";
 
-/// Runs the spawner: takes requests on standard input until the agent closes it. The `main` of a program that offers `shim` calls this
-/// first, before it makes a thread or a runtime.
+/// Runs the spawner, which serves requests on standard input until the agent closes it. A binary
+/// that provides `shim` must call this first in `main`, before it creates a thread or an async
+/// runtime.
 pub fn shim_main() -> ! {
     let code = match spawner() {
         Ok(()) => 0,
         Err(error) => {
-            // There is no log here; the agent's standard error is all there is.
-            #[expect(clippy::print_stderr, reason = "the spawner has no other place to say why it cannot work")]
+            // The shim has no logger, only the agent's standard error.
+            #[expect(clippy::print_stderr, reason = "the spawner has no other way to report a fatal error")]
             {
                 eprintln!("cluster shim: {error}");
             }
@@ -81,11 +89,12 @@ pub fn shim_main() -> ! {
 fn spawner() -> io::Result<()> {
     fork::require_single_thread()?;
     nix::unistd::setsid()?;
-    // A failure leaves the default: nothing depends on it.
+    // This is best effort; the default score also works.
     let _ = std::fs::write("/proc/self/oom_score_adj", OOM_SCORE);
-    // Whatever the agent's mask is: directories made in a container and its program get the usual one.
+    // Use the standard umask for containers and the directories created in them, regardless of the
+    // agent's.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
-    // Keepers are not waited for: the kernel reaps them.
+    // Let the kernel reap the monitors.
     fork::ignore_children()?;
     nix::sys::prctl::set_name(c"cluster-shim")?;
     let void = Void::make();
@@ -93,7 +102,8 @@ fn spawner() -> io::Result<()> {
     let mut packet = vec![0; message::MAX_REQUEST];
     while let Some(received) = message::receive(agent.as_fd(), &mut packet)? {
         fork::child(|| keep(received, &void))?;
-        // The keeper has its own copies of the descriptors; ours ended with the closure.
+        // The child has its own copies of the descriptors. The spawner's were closed with the
+        // closure.
     }
     Ok(())
 }
@@ -102,7 +112,7 @@ fn keep(Received { request, reply, streams }: Received, void: &Void) -> i32 {
     let folder = request.folder();
     match (detach(), request.verb) {
         (Err(error), _) => {
-            message::reply(&reply, &message::Reply::Failed(format!("cannot start a process beside the agent: {error}")));
+            message::reply(&reply, &message::Reply::Failed(format!("cannot detach the shim process from the agent: {error}")));
             1
         }
         (Ok(()), Verb::Start(sizes)) => keeper::start(&folder, void, Given::Values(sizes, streams), reply),
@@ -115,10 +125,11 @@ fn keep(Received { request, reply, streams }: Received, void: &Void) -> i32 {
     }
 }
 
-/// Makes a keeper or a prober independent of the agent: session, standard streams, children.
+/// Detaches a forked process from the agent: it gets its own session and standard streams, and
+/// reaps its own descendants.
 fn detach() -> io::Result<()> {
     nix::unistd::setsid()?;
-    // SIGCHLD must reach the keeper again; the default disposition leaves zombies to wait for.
+    // Restore the default disposition of SIGCHLD, so that children can be waited for.
     fork::default_signal(Signal::SIGCHLD)?;
     rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
     let null = std::fs::File::options().read(true).write(true).open("/dev/null")?;

@@ -1,10 +1,10 @@
-//! Signal names as users and images write them: `SIGQUIT`, `quit`, `3`, `SIGRTMIN+3`.
+//! Parses signals as they appear in specs and images: `SIGQUIT`, `quit`, `3` or `SIGRTMIN+3`.
 
 use std::str::FromStr;
 
 use nix::sys::signal::Signal;
 
-/// The number of a signal; none for an empty or unknown one.
+/// Returns a signal's number, or `None` if the name is empty or unknown.
 pub(crate) fn number(text: &str) -> Option<i32> {
     let upper = text.trim().to_ascii_uppercase();
     if let Ok(number) = upper.parse::<i32>() {

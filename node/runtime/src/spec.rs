@@ -1,7 +1,8 @@
-//! From what was asked for and what the image says to all that a container is made of. Pure: everything that is read from the host or the
-//! root file system comes in as a value. The launcher carries it out; `oci` writes it down for other runtimes.
+//! Builds a container's full runtime spec from the task spec and the image's settings. This module
+//! performs no I/O: anything read from the host or the root file system is passed in. The launcher
+//! applies the spec, and `oci` exports it for other runtimes.
 //!
-//! Defaults are Docker's (capabilities, masked and read-only paths, devices, mounts); `docs/differences.md` lists where they are not.
+//! The defaults for capabilities, masked and read-only paths, devices and mounts follow Docker's.
 
 pub mod capabilities;
 mod devices;
@@ -26,53 +27,54 @@ pub(crate) use process::{Process, process};
 pub(crate) use resources::{CPU_PERIOD, cpu_quota, memory_and_swap, most_processes};
 pub use user::Accounts;
 
-/// What an image says of how to run it (the `config` object of an OCI image configuration).
+/// An image's defaults for running a container (the `config` object of an OCI image configuration).
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ImageSettings {
-    /// Program and its first arguments.
+    /// The program and its leading arguments.
     pub entrypoint: Vec<String>,
-    /// Arguments, replaced by the spec's.
+    /// The default arguments, which the spec's arguments replace.
     pub cmd: Vec<String>,
-    /// `KEY=VALUE`.
+    /// Environment variables as `KEY=VALUE`.
     pub env: Vec<String>,
-    /// Working directory; empty is `/`.
+    /// The working directory. Empty means `/`.
     pub workdir: String,
-    /// `user[:group]`; empty is root.
+    /// The user as `user[:group]`. Empty means root.
     pub user: String,
-    /// Such as `SIGQUIT` or `3`; empty is SIGTERM.
+    /// The stop signal, such as `SIGQUIT` or `3`. Empty means SIGTERM.
     pub stop_signal: String,
-    /// The check that its author wants.
+    /// The image's health check.
     #[serde(default)]
     pub health: Option<HealthSpec>,
-    /// Paths that are to be volumes.
+    /// The paths that the image declares as volumes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<String>,
 }
 
-/// Why no spec could be made: it would fail again, so the task is rejected with this text.
+/// An error in building the spec. Retrying would not help, so the task is rejected with this
+/// message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct SpecError(pub String);
 
-/// A container but for its control group, in the order in which it is made.
+/// The full description of a container except its cgroup. The fields are in the order of setup.
 #[derive(Debug)]
 pub(crate) struct Spec {
-    /// Its host name and domain; none where it has its host's.
+    /// The hostname and domain name. `None` if the container shares the host's UTS namespace.
     pub(crate) hostname: Option<String>,
     pub(crate) domain: Option<String>,
-    /// Its `/dev`.
+    /// The mount for `/dev`.
     pub(crate) dev: Mount,
     pub(crate) devices: Vec<Device>,
-    /// What the kernel shows.
+    /// The kernel file systems, such as `/proc` and `/sys`.
     pub(crate) system: Vec<Mount>,
     pub(crate) sysctls: BTreeMap<String, String>,
-    /// Sysctls that nobody requested. The container starts even if the kernel refuses them.
+    /// Sysctls that are set by default. The container starts even if the kernel rejects them.
     pub(crate) default_sysctls: BTreeMap<String, String>,
-    /// Paths that cannot be written.
+    /// The paths that are made read-only.
     pub(crate) read_only: &'static [&'static str],
-    /// Paths that show nothing.
+    /// The paths that are masked with an empty file or directory.
     pub(crate) masked: &'static [&'static str],
-    /// Its three written files, and what was asked for.
+    /// The generated files in `/etc`, followed by the requested mounts.
     pub(crate) mounts: Vec<Mount>,
     pub(crate) is_read_only: bool,
     pub(crate) process: Process,
@@ -82,16 +84,16 @@ pub(crate) struct Spec {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Network<'a> {
     Hosts,
-    /// One that is kept at this path.
+    /// The existing namespace that is mounted at this path.
     Kept(&'a Path),
-    /// A new one, with nothing but its loopback.
+    /// A new namespace with only a loopback interface.
     Empty,
 }
 
 /// Builds the spec of a container.
 ///
 /// # Errors
-/// An unknown user, group, capability, limit or kernel parameter; nothing to run.
+/// Fails on an unknown user, group, capability, ulimit or sysctl, or if there is no command.
 pub(crate) fn build(record: &Record, folder: &Folder, accounts: &Accounts) -> Result<Spec, SpecError> {
     let container = &record.config.spec.container;
     let is_named = !container.isolation.has(Shared::Uts);
@@ -112,7 +114,7 @@ pub(crate) fn build(record: &Record, folder: &Folder, accounts: &Accounts) -> Re
     })
 }
 
-/// Which network namespace a container has.
+/// Returns the network namespace that a container uses.
 pub(crate) fn network(record: &Record) -> Network<'_> {
     match (&record.config.spec.network, &record.netns) {
         (NetworkMode::Host, _) => Network::Hosts,

@@ -1,28 +1,29 @@
-//! What a container that belongs to no task has beyond one that does. No agent hears of it, and it may be started again with the files that it wrote.
+//! The settings specific to standalone containers, which belong to no task. The agent does not
+//! manage these containers, and they can be restarted with their writable layer intact.
 
 use serde::{Deserialize, Serialize};
 
-/// The empty file by which programs know that docker runs them.
+/// The empty file that programs check to detect that they run in Docker.
 pub(crate) const DOCKER_MARK: &str = "/.dockerenv";
 
-/// See the module. Zero and empty are the usual.
+/// The additional settings of a standalone container. Zero and empty values select the defaults.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Standalone {
-    /// What it writes outside its mounts is to outlive a loss of power.
+    /// Whether the writable layer must survive a power loss.
     pub is_lasting: bool,
-    /// Bytes of `/dev/shm`.
+    /// The size of `/dev/shm` in bytes.
     pub shm_size: u64,
-    /// Those of its file systems in memory from which programs may be run, by their targets.
+    /// The targets of the tmpfs mounts that allow executing files.
     pub executable: Vec<String>,
-    /// Its weight when processors are short; others have 1024.
+    /// The relative CPU weight. The default is 1024.
     pub cpu_shares: u64,
-    /// The processors that it may use: `0-2,5`.
+    /// The CPUs that the container may use, such as `0-2,5`.
     pub cpus: String,
-    /// Bytes of memory and swap together; -1 is no limit.
+    /// The memory+swap limit in bytes, or -1 for unlimited.
     pub memory_and_swap: i64,
-    /// Bytes that it is left when memory is short.
+    /// The soft memory limit in bytes, which applies under memory pressure.
     pub memory_reservation: u64,
-    /// How readily the kernel ends it when memory runs out: -1000 to 1000.
+    /// The `oom_score_adj`, from -1000 to 1000.
     pub oom_score: i32,
 }

@@ -1,4 +1,4 @@
-//! The size of terminals.
+//! Sets the window size of terminals.
 
 use std::os::fd::AsFd;
 
@@ -6,13 +6,14 @@ use rustix::termios::{Winsize, tcsetwinsize};
 
 use crate::exec::TerminalSize;
 
-/// That of a terminal whose user has not said how large his is.
+/// The size of a terminal until the client reports its own.
 pub(crate) const USUAL: TerminalSize = TerminalSize { rows: 24, columns: 80 };
 
-/// Gives a terminal a size. One without lines or columns is no size: programs would divide by it.
+/// Resizes a terminal. Sizes with zero rows or columns are ignored, because programs may divide by
+/// them.
 pub(crate) fn resize(terminal: impl AsFd, TerminalSize { rows, columns }: TerminalSize) {
     if rows > 0 && columns > 0 {
-        // A terminal that is gone needs no size.
+        // This fails only if the terminal has been closed.
         let _ = tcsetwinsize(terminal, Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 });
     }
 }

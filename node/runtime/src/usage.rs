@@ -1,6 +1,8 @@
-//! What a host and its containers use, as the kernel counts it. Read when somebody asks and never else; no process is started.
+//! Reads the resource usage of the host and its containers from kernel counters. Reading happens
+//! only on request and starts no processes.
 //!
-//! Counters only grow, but for memory and processes: what was used between two readings is their difference. Whoever asks makes shares of it.
+//! All counters are cumulative, except for memory and processes. The client computes rates and
+//! percentages from two samples.
 
 mod group;
 mod machine;
@@ -17,20 +19,20 @@ use group::Group;
 use machine::Links;
 use text::Texts;
 
-/// What something has used since it began, and holds now.
+/// The resource counters of a container or host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Counters {
-    /// When it was read, by a clock that never jumps, in nanoseconds.
+    /// The time of the sample in nanoseconds, on a monotonic clock.
     pub at_ns: u64,
-    /// Time of processors, in nanoseconds.
+    /// The total CPU time in nanoseconds.
     pub cpu_ns: u64,
-    /// Bytes of memory that cannot simply be given back: caches of files that nobody uses are not in it, as docker has it.
+    /// The memory in use, in bytes. As in Docker, inactive file cache is excluded.
     pub memory: u64,
-    /// Processes and threads.
+    /// The number of processes and threads.
     pub processes: u64,
-    /// Bytes that came over the network.
+    /// The bytes received from the network.
     pub received: u64,
-    /// Bytes that went over the network.
+    /// The bytes sent to the network.
     pub sent: u64,
     /// Bytes read from disks.
     pub read: u64,
@@ -38,37 +40,37 @@ pub struct Counters {
     pub written: u64,
 }
 
-/// One reading of a host.
+/// One usage sample of a host and its containers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Usage {
-    /// The machine as a whole.
+    /// The counters of the whole host.
     pub host: Counters,
-    /// Bytes in use of the file system that holds images and containers, and its size.
+    /// The used and total bytes of the file system that holds images and containers.
     pub disk: (u64, u64),
-    /// The containers that run.
+    /// The counters of each running container.
     pub containers: Vec<(TaskId, Counters)>,
 }
 
-/// How much is in a volume.
+/// The size of a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct VolumeSize {
-    /// What it takes on the disk.
+    /// The disk usage in bytes.
     pub bytes: u64,
-    /// Counting took too long: it has more.
+    /// Whether the measurement timed out, so that `bytes` is a lower bound.
     pub is_partial: bool,
 }
 
-/// Where the counters of one container are.
+/// Identifies the cgroup and interface that hold a container's counters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Place {
     pub(crate) task: TaskId,
-    /// Its control group.
+    /// The container's cgroup.
     pub(crate) group: String,
-    /// The host's end of its link; none where it has no link of its own.
+    /// The host side of the container's veth pair, if it has its own interface.
     pub(crate) link: Option<String>,
 }
 
-/// Reads everything. It takes some microseconds for each container, in which the thread waits for the kernel.
+/// Takes a sample. This blocks for a few microseconds per container.
 pub(crate) fn read(layout: &Layout, data_dir: &Path, places: &[Place]) -> Usage {
     let mut texts = Texts::default();
     let links = machine::links(texts.read("/proc/self/net/dev"));
@@ -77,13 +79,13 @@ pub(crate) fn read(layout: &Layout, data_dir: &Path, places: &[Place]) -> Usage 
 }
 
 fn container(layout: &Layout, place: &Place, links: &Links, texts: &mut Texts) -> Counters {
-    // What comes out of the host's end has gone into the container's.
+    // Data sent by the host side of the veth pair is received by the container.
     let (sent, received) = place.link.as_ref().and_then(|link| links.get(link)).copied().unwrap_or_default();
     Counters { received, sent, ..Group { root: Path::new(ROOT), layout, name: &place.group, texts }.read() }
 }
 
-/// The wall clock of the moment when this was asked first, and the time since: nobody can set it back, and readings of a daemon that was started
-/// anew are later than those before.
+/// Returns a monotonic time anchored to the wall clock at the first call. It never goes back, and
+/// samples from a restarted daemon are later than earlier ones.
 pub(crate) fn now_ns() -> u64 {
     static BEGUN: LazyLock<(Instant, Duration)> =
         LazyLock::new(|| (Instant::now(), SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()));

@@ -1,4 +1,5 @@
-//! The embedded runtime with real containers of busybox. Needs root, control groups and `/bin/busybox` (package busybox-static).
+//! Tests the embedded runtime with real busybox containers. Requires root, cgroups and
+//! `/bin/busybox` (package busybox-static).
 
 #![expect(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
 

@@ -1,4 +1,5 @@
-//! Extended attributes that belong to data. Labels and other marks are the business of the host that the data is on.
+//! Reads and writes the extended attributes that are archived with a file. Host-specific
+//! attributes, such as security labels, are excluded.
 
 use std::ffi::{CStr, OsStr, OsString};
 use std::io;
@@ -8,21 +9,21 @@ use std::os::unix::ffi::OsStrExt as _;
 use rustix::fs::{XattrFlags, fgetxattr, flistxattr, flistxattr_query, fsetxattr};
 use rustix::io::Errno;
 
-/// The kernel's limit for the names of a file, and for one value.
+/// The kernel's size limit for a file's list of attribute names, and for one value.
 const MOST: usize = 64 << 10;
 
-/// Names with their values.
+/// Extended attributes as name-value pairs.
 pub(crate) type Attributes = Vec<(OsString, Vec<u8>)>;
 
-/// Whether it goes with the data: what users set, access lists, and capabilities of programs.
+/// Returns whether an attribute is archived: user attributes, POSIX ACLs and file capabilities.
 pub(super) fn is_kept(name: &[u8]) -> bool {
     let is_users = name.starts_with(b"user.") && !name.starts_with(b"user.overlay.");
     is_users || name == b"security.capability" || name.starts_with(b"system.posix_acl_")
 }
 
-/// Those of a file or folder that is open.
+/// Reads the preserved attributes of an open file or directory.
 pub(crate) fn read(file: impl AsFd) -> io::Result<Attributes> {
-    // Most files have none, and need no memory for them.
+    // Most files have no attributes, so avoid allocating the buffer.
     match flistxattr_query(&file) {
         Ok(0) | Err(Errno::NOTSUP) => return Ok(Vec::new()),
         Ok(_) => {}
@@ -35,7 +36,7 @@ pub(crate) fn read(file: impl AsFd) -> io::Result<Attributes> {
             let mut value = vec![0; MOST];
             match fgetxattr(&file, name, value.as_mut_slice()) {
                 Ok(length) => value.truncate(length),
-                // It went meanwhile.
+                // The attribute was removed concurrently.
                 Err(Errno::NODATA) => continue,
                 Err(error) => return Err(error.into()),
             }
@@ -46,7 +47,8 @@ pub(crate) fn read(file: impl AsFd) -> io::Result<Attributes> {
     Ok(found)
 }
 
-/// Gives them to a file or folder. A file system that knows none takes the file without.
+/// Sets attributes on a file or directory. They are silently dropped if the file system does not
+/// support them.
 pub(crate) fn write(file: impl AsFd, attributes: &Attributes) -> io::Result<()> {
     for (name, value) in attributes {
         match fsetxattr(&file, name, value, XattrFlags::empty()) {

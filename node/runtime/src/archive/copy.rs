@@ -1,5 +1,5 @@
-//! What is copied into a container or out of it, and what becomes of it there by docker's rules. The same code runs inside of the container and at the
-//! caller.
+//! Copies files into and out of a container with the semantics of `docker cp`. The same code runs
+//! inside the container and in the client.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -14,47 +14,49 @@ use super::reader::{Dress, Reader};
 use super::unpack::{Unpacker, unpack_into, without_rights};
 use super::{at, pack};
 
-/// What is copied, as the container's side does it.
+/// A copy operation, as performed on the container's side.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Copy {
-    /// What is at a path comes out.
+    /// Writes a file or directory to the output as a tar archive.
     Out {
-        /// In the container.
+        /// The source path in the container.
         path: PathBuf,
-        /// What it is called in the tar; `.` for a folder's contents alone, and `./` for those with that before each name.
+        /// The name of the top entry in the archive. `.` archives only a directory's contents; `./`
+        /// does the same and prefixes each name with `./`.
         name: PathBuf,
-        /// Whether a link at the path stands for what it leads to.
+        /// Whether to follow a symlink at `path`.
         follow: bool,
     },
-    /// A tar goes in.
+    /// Extracts a tar archive from the input.
     In {
-        /// In the container.
+        /// The destination path in the container.
         path: PathBuf,
-        /// The folder or file that the tar holds; without one, all of the tar goes into a folder that is there.
+        /// The file or directory that the archive holds. If `None`, the whole archive is extracted
+        /// into an existing directory.
         source: Option<Source>,
     },
-    /// A tar goes into a folder that is there, with its owners and modes.
+    /// Extracts a tar archive into an existing directory, preserving owners and modes.
     Whole {
-        /// In the container.
+        /// The destination directory in the container.
         path: PathBuf,
     },
-    /// A [`Stat`] comes out, as JSON.
+    /// Writes a [`PathStat`] to the output as JSON.
     Stat {
-        /// In the container.
+        /// The path in the container.
         path: PathBuf,
     },
 }
 
-/// What is at a path.
+/// The metadata of a path.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stat {
-    /// Bytes.
+    /// The size in bytes.
     pub size: u64,
-    /// Its kind and its permissions, as the kernel has them.
+    /// The file type and permissions (`st_mode`).
     pub mode: u32,
-    /// When it was last changed: seconds since the epoch, and nanoseconds.
+    /// The modification time, as seconds since the epoch and nanoseconds.
     pub modified: (i64, i64),
-    /// Where it leads in the end, if it is a link.
+    /// The fully resolved target, if the path is a symlink.
     pub target: Option<PathBuf>,
 }
 
@@ -67,20 +69,21 @@ impl Stat {
     }
 }
 
-/// Where a tar of [`pack`](super::pack()) comes from.
+/// Describes the source of an archive created by [`pack`](super::pack()).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {
-    /// Its name there: a folder that is there takes it under this name.
+    /// The source's name. It is used when the destination is an existing directory.
     pub name: PathBuf,
-    /// Of a folder only what is in it.
+    /// Whether to copy only the contents of a directory.
     pub contents: bool,
 }
 
 impl Copy {
-    /// Does it, between these streams. `descriptors` is this process's own `/proc/self/fd`: in a container that is another one's, or anything.
+    /// Runs the operation on the given streams. `descriptors` is this process's `/proc/self/fd`,
+    /// opened in advance because that path cannot be trusted inside a container.
     ///
     /// # Errors
-    /// What cannot be read or written, with its path.
+    /// Returns the read or write error, including the path.
     pub fn run(&self, descriptors: &File, input: impl Read, output: impl Write) -> io::Result<()> {
         match self {
             Self::Out { path, name, follow } => write(pack::open(path, *follow)?, name, Manner::Copy, descriptors, output),
@@ -96,16 +99,19 @@ impl Copy {
     }
 }
 
-/// What is copied belongs to who copies it.
+/// Drops privileged metadata and the owner, so that copied files belong to the user who extracts
+/// them.
 fn ours(dress: &mut Dress) {
     without_rights(dress);
     dress.owner = None;
 }
 
-/// Puts a tar of [`pack`](super::pack()) at `path`, by docker's rules: into a folder that is there under its own name, else in its place.
+/// Extracts an archive created by [`pack`](super::pack()) to `path`, as `docker cp` does. If `path`
+/// is an existing directory, the source is placed inside it under its own name. Otherwise it is
+/// written to `path` itself.
 ///
 /// # Errors
-/// What cannot be written, or is refused, with its path.
+/// Fails if an entry cannot be written or is rejected. The error includes the path.
 pub fn unpack(tar: impl Read, path: &Path, Source { name, contents }: &Source) -> io::Result<()> {
     let mut tar = Reader::new(tar);
     let mut first = tar.first()?;
@@ -119,8 +125,8 @@ pub fn unpack(tar: impl Read, path: &Path, Source { name, contents }: &Source) -
         return Unpacker::new(&place, is_new, ours)?.all(first, tar).map_err(|error| at(&place, error));
     }
     let refused = match first.kind {
-        // It would be a second name of some file on this side.
-        EntryType::Link => Some(io::Error::new(io::ErrorKind::InvalidData, "a hard link came in its place")),
+        // The link would give access to an existing file on this side.
+        EntryType::Link => Some(io::Error::new(io::ErrorKind::InvalidData, "expected a file, but the archive contains a hard link")),
         _ if !is_there && path.as_os_str().as_encoded_bytes().ends_with(b"/") => Some(io::Error::from_raw_os_error(libc::ENOENT)),
         _ => None,
     };
@@ -129,7 +135,7 @@ pub fn unpack(tar: impl Read, path: &Path, Source { name, contents }: &Source) -
     }
     first.path = place.file_name().unwrap_or_default().into();
     let above = place.parent().filter(|above| !above.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    // Whatever else comes has no place here.
+    // Any further entries are ignored.
     Unpacker::new(above, false, ours)?.add(&first, &mut tar).map_err(|error| at(&place, error))?;
     tar.finish()
 }

@@ -1,5 +1,6 @@
-//! What a folder has, with a mark for each file that is another one after any change. Who has an earlier copy of the folder then needs only what is
-//! marked otherwise now. Written by who sends the folder; who keeps the copy compares, and believes no path in it.
+//! Directory listings for incremental transfers. Each file has a fingerprint that changes whenever
+//! the file does, so a receiver with an earlier copy only needs the files whose fingerprints
+//! differ. The sender creates the listing; the receiver compares it and does not trust its paths.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -10,19 +11,21 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Two changes within a tick of the clock look like one. After this time there is no doubt.
+/// Two changes within one clock tick have the same ctime. Files changed more recently than this get
+/// no fingerprint.
 const DOUBT: Duration = Duration::from_millis(20);
-/// The same where a file system counts whole seconds, or two.
+/// Like `CTIME_GRANULARITY`, for file systems with a resolution of one or two seconds.
 const COARSE_DOUBT: Duration = Duration::from_secs(3);
-/// The mark of every folder: who it belongs to comes each time.
+/// The fingerprint of every directory. Directory metadata is always sent.
 const FOLDER: &str = "d";
 
-/// See the module.
+/// The paths in a directory tree, each with its fingerprint.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Listing(BTreeMap<PathBuf, String>);
 
 impl Listing {
-    /// Notes what is at a path. The time that a file was written does not tell a change, as programs set it: the kernel's own does.
+    /// Records the fingerprint of a path. It uses ctime rather than mtime, because programs can set
+    /// mtime.
     pub fn add(&mut self, path: &Path, what: &Metadata, now: SystemTime) {
         let changed = Duration::new(what.ctime().try_into().unwrap_or_default(), what.ctime_nsec().try_into().unwrap_or_default());
         let doubt = if what.ctime_nsec() == 0 { COARSE_DOUBT } else { DOUBT };
@@ -34,25 +37,25 @@ impl Listing {
         self.0.insert(path.to_owned(), mark);
     }
 
-    /// Whether both have the same at a path, beyond doubt.
+    /// Returns whether both listings have the same non-empty fingerprint for `path`.
     #[must_use]
     pub fn agrees(&self, other: &Self, path: &Path) -> bool {
         self.0.get(path).is_some_and(|mark| !mark.is_empty() && other.0.get(path) == Some(mark))
     }
 
-    /// Whether a file need not be sent to who has the other's.
+    /// Returns whether a file can be omitted for a receiver that has the files in `other`.
     #[must_use]
     pub fn spares(&self, other: &Self, path: &Path) -> bool {
         self.agrees(other, path) && self.0.get(path).is_some_and(|mark| mark != FOLDER)
     }
 
-    /// As it is sent and kept.
+    /// Serializes the listing for transfer and storage.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         self.0.iter().flat_map(|(path, mark)| [mark.as_bytes(), b" ", path.as_os_str().as_bytes(), b"\0"].concat()).collect()
     }
 
-    /// Reads one. What is no entry is left out: its file is sent again.
+    /// Parses a listing. Malformed entries are skipped, so their files are sent again.
     #[must_use]
     pub fn read(bytes: &[u8]) -> Self {
         let entry = |entry: &[u8]| {
@@ -63,10 +66,11 @@ impl Listing {
         Self(bytes.split(|byte| *byte == 0).filter_map(entry).collect())
     }
 
-    /// Deletes in a copy of the other's folder what is not the same in this one.
+    /// Removes everything that has changed since `other` from `copy`, the directory that `other`
+    /// describes.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on an I/O error.
     pub fn clear(&self, other: &Self, copy: &Path) -> io::Result<()> {
         self.clear_below(other, copy, Path::new(""))
     }
@@ -105,8 +109,8 @@ mod tests {
         names.iter().filter(|name| **name != "d").for_each(|name| fs::write(folder.path().join(name), "1").unwrap());
         let (fresh, first) = (list(folder.path(), &names, 0), list(folder.path(), &names, 10));
         assert_eq!(Listing::read(&first.to_bytes()), first);
-        assert!(!fresh.agrees(&fresh, Path::new("a b")), "it may change again in the same moment");
-        // Another file with the same size and time.
+        assert!(!fresh.agrees(&fresh, Path::new("a b")), "a recently changed file may change again within the same clock tick");
+        // Replace the file with one of the same size and mtime.
         let time = fs::metadata(folder.path().join("d/c")).unwrap().modified().unwrap();
         fs::write(folder.path().join("next"), "2").unwrap();
         fs::File::options().write(true).open(folder.path().join("next")).unwrap().set_modified(time).unwrap();
@@ -116,7 +120,7 @@ mod tests {
         assert_eq!(spared, ["a b", "d/\n"]);
     }
 
-    /// Paths of a listing come from others: only what lies in the copy is touched.
+    /// The paths in a listing are untrusted, so only files inside the copy may be removed.
     #[test]
     fn a_copy_loses_what_has_changed_and_nothing_else() {
         let (folder, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());

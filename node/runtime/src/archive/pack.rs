@@ -1,5 +1,6 @@
-//! Files become a tar. Containers may write to them meanwhile: then single files may be torn, but the tar is whole, and nothing from outside of the
-//! folder gets into it.
+//! Creates tar archives. Containers may write to the files concurrently. Individual files can then
+//! be inconsistent, but the archive stays well-formed and never includes anything from outside the
+//! directory.
 
 use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
@@ -16,51 +17,54 @@ use tar::{Builder, EntryType, GnuExtSparseHeader, Header, HeaderMode};
 
 use super::{ATTRIBUTE, at, attributes};
 
-/// Parts of a sparse file that its header has room for.
+/// The number of sparse extents that fit in a GNU tar header.
 const FIRST_PARTS: usize = 4;
-/// Bytes that are read at once.
+/// The size of one read.
 const CHUNK: usize = 256 << 10;
 
-/// What a tar is for.
+/// The purpose of an archive, which determines what it includes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Manner {
-    /// What users see at a place, whatever is mounted there.
+    /// Includes everything visible below the path, crossing mount points.
     Copy,
-    /// The same files are the same bytes on all hosts: without owners, times, and whatever else a host has its own way with.
+    /// Omits owners, times and other host-specific metadata, so that the same files give the same
+    /// bytes on every host.
     Plain,
-    /// Data that comes back as it was. What is mounted in it is none of it.
+    /// Preserves all metadata and does not cross mount points.
     Volume,
 }
 
-/// Writes what is at `path` as a tar, where it is called `name`.
+/// Writes `path` as a tar archive in which it is called `name`.
 ///
 /// # Errors
-/// What cannot be read, with its path.
+/// Returns the I/O error, including the path.
 pub fn pack(path: &Path, name: &Path, follow: bool, out: impl Write) -> io::Result<()> {
     write(open(path, follow)?, name, Manner::Copy, &File::open("/proc/self/fd")?, out)
 }
 
-/// Writes the contents of a folder as a tar. A plain one has neither owners nor times, so that the same files are the same bytes on all hosts.
+/// Writes the contents of a directory as a tar archive. With `is_plain`, owners and times are
+/// omitted, so that the same files give the same bytes on every host.
 ///
 /// # Errors
-/// What cannot be read, with its path.
+/// Returns the I/O error, including the path.
 pub fn pack_folder(folder: &Path, is_plain: bool, out: impl Write) -> io::Result<()> {
     let manner = if is_plain { Manner::Plain } else { Manner::Copy };
     write(open(folder, true)?, Path::new("."), manner, &File::open("/proc/self/fd")?, out)
 }
 
-/// Writes the data of a volume.
+/// Writes the contents of a volume as a tar archive.
 pub(crate) fn pack_volume(folder: &Path, out: impl Write) -> io::Result<()> {
     write(open(folder, false)?, Path::new("."), Manner::Volume, &File::open("/proc/self/fd")?, out)
 }
 
-/// Takes hold of something without opening it: what it is stays so, whatever takes its name meanwhile.
+/// Opens a path with `O_PATH`. The handle refers to the same file even if the path is replaced
+/// later.
 pub(super) fn open(path: &Path, follow: bool) -> io::Result<File> {
     let link = if follow { OFlags::empty() } else { OFlags::NOFOLLOW };
     openat(CWD, path, OFlags::PATH | OFlags::CLOEXEC | link, Mode::empty()).map(File::from).map_err(|error| at(path, error))
 }
 
-/// Writes what `top` is, and all that is below it.
+/// Archives `top` and everything below it.
 pub(super) fn write(top: File, name: &Path, manner: Manner, descriptors: &File, out: impl Write) -> io::Result<()> {
     let mut packer = Packer { top, name, manner, descriptors, tar: Builder::new(out), names: HashMap::new(), chunk: vec![0; CHUNK] };
     let mut paths = vec![PathBuf::new()];
@@ -74,19 +78,19 @@ pub(super) fn write(top: File, name: &Path, manner: Manner, descriptors: &File, 
 
 struct Packer<'a, W: Write> {
     top: File,
-    /// What it is called in the tar.
+    /// The name of `top` in the archive.
     name: &'a Path,
     manner: Manner,
-    /// The way to open what is held.
+    /// `/proc/self/fd`, used to reopen `O_PATH` handles for reading.
     descriptors: &'a File,
     tar: Builder<W>,
-    /// The first name of each file with several, by device and number.
+    /// The first archived name of each hard-linked file, by device and inode.
     names: HashMap<(u64, u64), PathBuf>,
     chunk: Vec<u8>,
 }
 
 impl<W: Write> Packer<'_, W> {
-    /// Writes one file, folder, link or pipe. The names in it.
+    /// Writes one file, directory, link or FIFO. For a directory, returns the names of its entries.
     fn add(&mut self, path: &Path) -> io::Result<Vec<OsString>> {
         let Some(found) = self.find(path)? else { return Ok(Vec::new()) };
         let (what, shown) = (found.metadata()?, if path.as_os_str().is_empty() { self.name.to_owned() } else { self.name.join(path) });
@@ -128,7 +132,8 @@ impl<W: Write> Packer<'_, W> {
         Ok(Vec::new())
     }
 
-    /// Takes hold of what is at a path below the top. None when it went, or something else took the place of a folder above it.
+    /// Opens a path below `top` with `O_PATH`. Returns `None` if it was removed or one of its
+    /// parent directories was replaced.
     fn find(&self, path: &Path) -> io::Result<Option<File>> {
         if path.as_os_str().is_empty() {
             return self.top.try_clone().map(Some);
@@ -141,14 +146,16 @@ impl<W: Write> Packer<'_, W> {
         }
     }
 
-    /// Writes a file with what it has between its holes. What is cut off meanwhile is written as zeros.
+    /// Writes a regular file, skipping its holes. If the file is truncated concurrently, the rest
+    /// is filled with zeros.
     fn file(&mut self, found: &File, what: &Metadata, shown: &Path) -> io::Result<()> {
         let flags = OFlags::RDONLY | OFlags::CLOEXEC;
         let file = File::from(openat(self.descriptors, found.as_raw_fd().to_string(), flags, Mode::empty())?);
         let mut header = self.header(what, Some(&file), shown)?;
         let parts = if self.manner == Manner::Plain { vec![(0, what.len())] } else { parts(&file, what)? };
         let map = describe(&parts, &mut header, what.len());
-        // The library writes the header alone: it would copy the content in small pieces.
+        // The `tar` crate writes only the header, because it would copy the content with a small
+        // buffer.
         self.tar.append_data(&mut header, shown, io::empty())?;
         let out = self.tar.get_mut();
         out.write_all(&map)?;
@@ -169,12 +176,14 @@ impl<W: Write> Packer<'_, W> {
         out.write_all(&[0; 512][..usize::try_from(padding).unwrap_or_default()])
     }
 
-    /// A path with its `./`, where that is asked for: the library leaves it out.
+    /// Returns a PAX record that preserves the path's leading `./`, if that was requested. The
+    /// `tar` crate strips it.
     fn spelt(&self, key: &str, path: &Path) -> Option<(String, Vec<u8>)> {
         (self.name.as_os_str() == "./").then(|| (key.to_owned(), path.as_os_str().as_bytes().to_vec()))
     }
 
-    /// What a tar says of a file before its name and content: the finer points go before, for those who understand them.
+    /// Returns the header for a file, after writing a PAX record with the metadata that does not
+    /// fit in the header.
     fn header(&mut self, what: &Metadata, open: Option<&File>, shown: &Path) -> io::Result<Header> {
         let mut header = Header::new_gnu();
         if self.manner == Manner::Plain {
@@ -196,19 +205,20 @@ impl<W: Write> Packer<'_, W> {
     }
 }
 
-/// What is in a folder.
+/// Returns the names of a directory's entries.
 fn names(folder: &File) -> io::Result<Vec<OsString>> {
     let names = Dir::read_from(folder)?.map(|entry| Ok(OsString::from_vec(entry?.file_name().to_bytes().to_vec())));
     names.filter(|name| !name.as_ref().is_ok_and(|name| name == "." || name == "..")).collect()
 }
 
-/// Where a file has something between its holes, and how much. The last part ends where the file does.
+/// Returns the offset and length of each data extent of a file. The last extent ends at the end of
+/// the file.
 ///
 /// # Errors
-/// When the disk fails.
+/// Fails on an I/O error.
 pub fn parts(file: &File, what: &Metadata) -> io::Result<Vec<(u64, u64)>> {
     let (size, mut parts, mut from) = (what.len(), Vec::new(), 0);
-    // Files that the kernel makes up look as if they had holes, and know of none.
+    // Pseudo files, such as those in sysfs, appear sparse but do not support `SEEK_HOLE`.
     if what.blocks() * 512 >= size || seek(file, SeekFrom::Hole(0)).is_err() {
         return Ok(vec![(0, size)]);
     }
@@ -228,7 +238,8 @@ pub fn parts(file: &File, what: &Metadata) -> io::Result<Vec<(u64, u64)>> {
     Ok(parts)
 }
 
-/// Says in the header where the parts are. What of that has no room there goes before the content.
+/// Stores the sparse map in the header. Returns the extension blocks for extents that do not fit,
+/// which precede the content.
 fn describe(parts: &[(u64, u64)], header: &mut Header, size: u64) -> Vec<u8> {
     let (true, Some(gnu)) = (parts != [(0, size)], header.as_gnu_mut()) else { return Vec::new() };
     gnu.set_real_size(size);

@@ -1,5 +1,6 @@
-//! Reads a tar, entry by entry: those of GNU tar and POSIX, with the attributes and holes of files. It trusts no number in it, and never reads more into
-//! memory than a name takes. Where an entry goes is for [`mod@super::unpack`].
+//! A streaming reader for GNU and POSIX tar archives, including extended attributes and sparse
+//! files. All sizes in the archive are untrusted, and memory use is bounded. [`mod@super::unpack`]
+//! decides where entries are written.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -14,37 +15,38 @@ use tar::{EntryType, GnuExtSparseHeader, GnuSparseHeader, Header};
 use super::ATTRIBUTE;
 use super::attributes::{Attributes, is_kept};
 
-/// What all of a tar is cut into.
+/// The tar block size.
 const BLOCK: usize = 512;
-/// Longest name, or words about an entry, in bytes.
+/// The maximum size of a long name or a PAX header.
 const WORDS: u64 = 1 << 20;
-/// Most parts of a sparse file.
+/// The maximum number of extents in a sparse file.
 const PARTS: usize = 1 << 20;
-/// Bytes of a file that are read at once.
+/// The size of one read of file content.
 const CHUNK: usize = 256 << 10;
 
-/// See the module.
+/// Reads a tar archive one entry at a time.
 pub(super) struct Reader<R> {
     tar: R,
-    /// Bytes that are left of the present entry, with what fills its last block.
+    /// The unread bytes of the current entry, including padding.
     rest: u64,
     chunk: Vec<u8>,
 }
 
-/// What a tar says of a file.
+/// An entry of a tar archive.
 pub(super) struct Entry {
     pub(super) kind: EntryType,
     pub(super) path: PathBuf,
-    /// Where a link leads.
+    /// The link target.
     pub(super) link: PathBuf,
     pub(super) dress: Dress,
-    /// What its file has between holes: where each part begins, and its length.
+    /// The offset and length of each data extent.
     parts: Vec<(u64, u64)>,
-    /// Of its file, holes too.
+    /// The size of the file, including holes.
     pub(super) size: u64,
 }
 
-/// What a file has beside its content. Without an owner it is of who unpacks, without a time as old as its unpacking.
+/// The metadata of a file. Without an owner or a time, the file keeps the ones that it gets on
+/// extraction.
 #[derive(Clone)]
 pub(super) struct Dress {
     pub(super) owner: Option<(u32, u32)>,
@@ -53,17 +55,17 @@ pub(super) struct Dress {
     pub(super) attributes: Attributes,
 }
 
-/// What goes before an entry, because its header has no room for it.
+/// Values from extension headers, which precede an entry whose header cannot hold them.
 #[derive(Default)]
 struct Before {
     path: Option<Vec<u8>>,
     link: Option<Vec<u8>>,
-    /// By POSIX: single facts by their keys.
+    /// PAX records as key-value pairs.
     facts: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
 fn broken(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("this is no tar that can be read: {what}"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("invalid tar archive: {what}"))
 }
 
 impl<R: Read> Reader<R> {
@@ -71,23 +73,24 @@ impl<R: Read> Reader<R> {
         Self { tar, rest: 0, chunk: vec![0; CHUNK] }
     }
 
-    /// The first entry: an archive without one is none.
+    /// Returns the first entry. An empty archive is an error.
     pub(super) fn first(&mut self) -> io::Result<Entry> {
         self.next()?.ok_or_else(|| io::Error::new(io::ErrorKind::UnexpectedEof, "the archive is empty"))
     }
 
-    /// Whether a header comes that is whole.
+    /// Reads one header and returns whether it is valid.
     pub(super) fn is_begun(&mut self) -> bool {
         self.header().is_ok_and(|header| header.is_some())
     }
 
-    /// The next entry; none at the end. What was not read of the last one is skipped.
+    /// Returns the next entry, or `None` at the end. Unread content of the previous entry is
+    /// skipped.
     pub(super) fn next(&mut self) -> io::Result<Option<Entry>> {
         let mut before = Before::default();
         loop {
             self.skip()?;
             let Some(header) = self.header()? else { return Ok(None) };
-            let size = header.entry_size().map_err(|_| broken("a size is none"))?;
+            let size = header.entry_size().map_err(|_| broken("invalid entry size"))?;
             match header.entry_type() {
                 EntryType::GNULongName => before.path = Some(self.words(size)?),
                 EntryType::GNULongLink => before.link = Some(self.words(size)?),
@@ -98,12 +101,12 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    /// Reads what follows the last entry: whoever sends it must not find the way closed.
+    /// Drains the input after the last entry, so that the sender does not get a broken pipe.
     pub(super) fn finish(mut self) -> io::Result<()> {
         io::copy(&mut self.tar, &mut io::sink()).map(drop)
     }
 
-    /// Writes the content of the present entry, which is a file, with its holes.
+    /// Writes the content of the current entry to `file`, preserving holes.
     pub(super) fn content(&mut self, entry: &Entry, file: &File) -> io::Result<()> {
         let mut end = 0;
         for (mut begin, mut left) in entry.parts.iter().copied() {
@@ -122,18 +125,18 @@ impl<R: Read> Reader<R> {
     fn entry(&mut self, kind: EntryType, header: &Header, size: u64, before: Before) -> io::Result<Entry> {
         let fact = |key: &str| before.facts.iter().rfind(|(known, _)| known == key.as_bytes()).map(|(_, value)| value.as_slice());
         if before.facts.iter().any(|(key, _)| key.starts_with(b"GNU.sparse.")) {
-            return Err(broken("it has sparse files of the POSIX form; write it with `tar --format=gnu`"));
+            return Err(broken("POSIX sparse files are not supported; create the archive with `tar --format=gnu`"));
         }
         let number = |key: &str| fact(key).and_then(|value| std::str::from_utf8(value).ok()?.parse::<u64>().ok());
         let stored = number("size").unwrap_or(size);
         let has_content = matches!(kind, EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse);
         let stored = if has_content { stored } else { 0 };
         let (parts, real) = if kind == EntryType::GNUSparse { self.parts(header, stored)? } else { (vec![(0, stored)], stored) };
-        self.rest = stored.checked_next_multiple_of(BLOCK as u64).ok_or_else(|| broken("a size is too large"))?;
+        self.rest = stored.checked_next_multiple_of(BLOCK as u64).ok_or_else(|| broken("entry size is too large"))?;
         let owner = |key: &str, known: io::Result<u64>| {
             let id = number(key).or(known.ok()).and_then(|id| u32::try_from(id).ok());
-            // The highest means "as it was" to the kernel.
-            id.filter(|id| *id != u32::MAX).ok_or_else(|| broken("an owner is none"))
+            // `chown` interprets `u32::MAX` as "do not change".
+            id.filter(|id| *id != u32::MAX).ok_or_else(|| broken("invalid user or group ID"))
         };
         let attributes = before.facts.iter().filter_map(|(key, value)| {
             let name = key.strip_prefix(ATTRIBUTE.as_bytes()).filter(|name| is_kept(name))?;
@@ -141,7 +144,7 @@ impl<R: Read> Reader<R> {
         });
         let dress = Dress {
             owner: Some((owner("uid", header.uid())?, owner("gid", header.gid())?)),
-            mode: header.mode().map_err(|_| broken("a mode is none"))? & 0o7777,
+            mode: header.mode().map_err(|_| broken("invalid file mode"))? & 0o7777,
             time: fact("mtime").and_then(time).or(Some(Timespec { tv_sec: header.mtime().unwrap_or_default().cast_signed(), tv_nsec: 0 })),
             attributes: attributes.collect(),
         };
@@ -150,12 +153,12 @@ impl<R: Read> Reader<R> {
         };
         let path = name(fact("path"), &before.path, &header.path_bytes());
         let link = name(fact("linkpath"), &before.link, &header.link_name_bytes().unwrap_or_default());
-        // Archives from before POSIX mark a folder by its name alone.
+        // Pre-POSIX archives mark a directory only by a trailing slash.
         let is_folder = kind == EntryType::Regular && path.as_os_str().as_encoded_bytes().ends_with(b"/");
         Ok(Entry { kind: if is_folder { EntryType::Directory } else { kind }, path, link, dress, parts, size: real })
     }
 
-    /// The parts of a sparse file, and its whole size.
+    /// Returns the extents of a sparse file and its total size.
     fn parts(&mut self, header: &Header, stored: u64) -> io::Result<(Vec<(u64, u64)>, u64)> {
         let gnu = header.as_gnu().ok_or_else(|| broken("a sparse file has no map"))?;
         let (size, mut parts) = (gnu.real_size()?, Vec::new());
@@ -170,10 +173,10 @@ impl<R: Read> Reader<R> {
         let mut end = 0;
         for (begin, length) in &parts {
             let next = begin.checked_add(*length).filter(|next| *begin >= end && *next <= size);
-            end = next.ok_or_else(|| broken("the parts of a sparse file overlap"))?;
+            end = next.ok_or_else(|| broken("the extents of a sparse file overlap or exceed its size"))?;
         }
         let is_whole = parts.iter().map(|(_, length)| length).sum::<u64>() == stored;
-        if is_whole { Ok((parts, size)) } else { Err(broken("a sparse file has another size than its parts")) }
+        if is_whole { Ok((parts, size)) } else { Err(broken("the size of a sparse file does not match its extents")) }
     }
 
     fn skip(&mut self) -> io::Result<()> {
@@ -182,13 +185,14 @@ impl<R: Read> Reader<R> {
         if is_whole { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
     }
 
-    /// None where only zeros follow. An archive that just ends was cut off.
+    /// Reads a header. Returns `None` at the end-of-archive marker, and an error if the input ends
+    /// without one.
     fn header(&mut self) -> io::Result<Option<Header>> {
         let mut header = Header::new_old();
         let mut filled = 0;
         while filled < BLOCK {
             match self.tar.read(&mut header.as_mut_bytes()[filled..])? {
-                0 => return Err(broken("it ends too soon")),
+                0 => return Err(broken("unexpected end of file")),
                 count => filled += count,
             }
         }
@@ -196,15 +200,15 @@ impl<R: Read> Reader<R> {
         if bytes.iter().all(|byte| *byte == 0) {
             return Ok(None);
         }
-        // The sum is made as if its own place had blanks.
+        // The checksum is computed with its own field filled with spaces.
         let sum: u32 = bytes.iter().enumerate().map(|(at, byte)| if (148..156).contains(&at) { 32 } else { u32::from(*byte) }).sum();
-        if header.cksum().is_ok_and(|told| told == sum) { Ok(Some(header)) } else { Err(broken("a checksum is wrong")) }
+        if header.cksum().is_ok_and(|told| told == sum) { Ok(Some(header)) } else { Err(broken("header checksum mismatch")) }
     }
 
-    /// What goes before an entry, to its end or the first zero.
+    /// Reads the body of an extension header, without a trailing NUL.
     fn words(&mut self, size: u64) -> io::Result<Vec<u8>> {
         if size > WORDS {
-            return Err(broken("a name is too long"));
+            return Err(broken("a file name or extended header is too long"));
         }
         let mut words = Vec::new();
         self.rest = size.next_multiple_of(BLOCK as u64);
@@ -220,10 +224,10 @@ fn take_parts(places: &[GnuSparseHeader], parts: &mut Vec<(u64, u64)>) -> io::Re
     for place in places.iter().filter(|place| !place.is_empty()) {
         parts.push((place.offset()?, place.length()?));
     }
-    if parts.len() > PARTS { Err(broken("a sparse file has too many parts")) } else { Ok(()) }
+    if parts.len() > PARTS { Err(broken("a sparse file has too many extents")) } else { Ok(()) }
 }
 
-/// `LENGTH KEY=VALUE` and a line end, again and again. Values may have line ends too.
+/// Parses PAX records of the form `LENGTH KEY=VALUE\n`. Values may contain newlines.
 fn facts(mut words: &[u8]) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
     let mut facts = Vec::new();
     while !words.is_empty() {
@@ -234,14 +238,14 @@ fn facts(mut words: &[u8]) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
             let equals = fact.iter().position(|byte| *byte == b'=')?;
             Some(((fact[..equals].to_vec(), fact[equals + 1..].to_vec()), rest))
         };
-        let (fact, rest) = fact().ok_or_else(|| broken("what it says of a file is damaged"))?;
+        let (fact, rest) = fact().ok_or_else(|| broken("malformed PAX header"))?;
         facts.push(fact);
         words = rest;
     }
     Ok(facts)
 }
 
-/// `SECONDS.FRACTION`.
+/// Parses a PAX timestamp of the form `SECONDS.FRACTION`.
 fn time(text: &[u8]) -> Option<Timespec> {
     let text = std::str::from_utf8(text).ok()?;
     let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));

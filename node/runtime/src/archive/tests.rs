@@ -1,4 +1,5 @@
-//! Folders through a tar and back, with all that files can have; what GNU tar makes of it and we of its; and archives that mean harm.
+//! Tests round trips with every kind of metadata, interoperability with GNU tar, and malicious
+//! archives.
 
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _, chown, symlink};
@@ -10,7 +11,7 @@ use tar::{Builder, EntryType, Header};
 
 use super::*;
 
-/// What can be told apart of a tree: each name with all that it has.
+/// Describes a tree as one line per path, with its metadata and content.
 fn seen(root: &Path) -> Vec<String> {
     look(root, true)
 }
@@ -43,7 +44,7 @@ fn look(root: &Path, at_times_of_folders: bool) -> Vec<String> {
     found
 }
 
-/// Enough to tell contents apart.
+/// A hash that is good enough to compare file contents.
 fn blake(bytes: &[u8]) -> [u8; 8] {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325_u64, |sum, byte| (sum ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)).to_le_bytes()
 }
@@ -52,7 +53,7 @@ fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
-/// A folder with one of each.
+/// Fills a directory with one file of each kind.
 fn furnish(root: &Path) {
     fs::write(root.join("plain"), "hello").unwrap();
     fs::hard_link(root.join("plain"), root.join("second name")).unwrap();
@@ -68,7 +69,7 @@ fn furnish(root: &Path) {
     }
     file.set_len(5 << 20).unwrap();
     File::create(root.join("only a hole")).unwrap().set_len(5 << 20).unwrap();
-    // Line ends in a value have broken readers.
+    // Newlines in a PAX value are a known source of parser bugs.
     attributes::write(File::open(root.join("plain")).unwrap(), &vec![("user.note".into(), b"one\ntwo\n\0".to_vec())]).unwrap();
     attributes::write(File::open(root.join("a folder")).unwrap(), &vec![("user.of".into(), b"a folder".to_vec())]).unwrap();
     if is_root() {
@@ -90,7 +91,7 @@ fn a_folder_comes_back_with_all_that_it_had() {
     furnish(&from);
     let mut tar = Vec::new();
     pack_volume(&from, &mut tar).unwrap();
-    assert!(tar.len() < 1 << 20, "holes take no room: {}", tar.len());
+    assert!(tar.len() < 1 << 20, "holes must not be stored: {}", tar.len());
     unpack_volume(tar.as_slice(), &to).unwrap();
     assert_eq!(seen(&to), seen(&from));
     let blocks = |root: &Path| fs::metadata(root.join("with holes")).unwrap().blocks();
@@ -109,7 +110,7 @@ fn gnu_tar_reads_what_we_write_and_we_what_it_writes() {
     };
     pack_volume(&from, File::create(dir.path().join("ours.tar")).unwrap()).unwrap();
     tar(&["--xattrs", "--xattrs-include=*", "-xpf", "ours.tar", "-C", "theirs"]);
-    // It does not give all folders their times.
+    // GNU tar does not restore the times of all directories.
     assert_eq!(look(&theirs, false), look(&from, false));
     tar(&["--xattrs", "--format=posix", "-cf", "theirs.tar", "-C", "from", "."]);
     unpack_volume(File::open(dir.path().join("theirs.tar")).unwrap(), &ours).unwrap();
@@ -126,7 +127,7 @@ fn header(kind: EntryType, size: u64) -> Header {
     header
 }
 
-/// An entry under a name that the library would not write.
+/// Builds an entry with a name that the `tar` crate would refuse to write.
 fn entry(name: &[u8], kind: EntryType, link: &str) -> Header {
     let mut header = header(kind, 0);
     header.as_old_mut().name[..name.len()].copy_from_slice(name);
@@ -143,17 +144,17 @@ fn no_archive_writes_outside_of_its_folder() {
     let out = outside.display().to_string();
     let (regular, link, symlink, folder) = (EntryType::Regular, EntryType::Link, EntryType::Symlink, EntryType::Directory);
     let archives: Vec<(Vec<Header>, &str)> = vec![
-        (vec![entry(b"../outside", regular, "")], "leads out"),
-        (vec![entry(b"a/../../outside", folder, "")], "leads out"),
-        (vec![entry(b"a", symlink, ".."), entry(b"a/outside", regular, "")], "link that leads out"),
-        (vec![entry(b"a", symlink, ".."), entry(b"a/", folder, "")], "link that leads out"),
-        (vec![entry(b"a", link, "../outside")], "leads out"),
+        (vec![entry(b"../outside", regular, "")], "outside the destination"),
+        (vec![entry(b"a/../../outside", folder, "")], "outside the destination"),
+        (vec![entry(b"a", symlink, ".."), entry(b"a/outside", regular, "")], "symlink that points outside"),
+        (vec![entry(b"a", symlink, ".."), entry(b"a/", folder, "")], "symlink that points outside"),
+        (vec![entry(b"a", link, "../outside")], "outside the destination"),
         (vec![entry(b"a", link, &out)], "No such file"),
-        (vec![entry(b"a", symlink, ".."), entry(b"b", link, "a/outside")], "link that leads out"),
+        (vec![entry(b"a", symlink, ".."), entry(b"b", link, "a/outside")], "symlink that points outside"),
         (vec![entry(b"a", folder, ""), entry(b"b", link, "a")], "not permitted"),
-        (vec![entry(b"a", folder, ""), entry(b"a", regular, "")], "a folder of that name"),
+        (vec![entry(b"a", folder, ""), entry(b"a", regular, "")], "a directory with that name"),
         (vec![entry(b"./", regular, "")], ""),
-        (vec![entry(b"a", EntryType::new(b'Z'), "")], "unknown kind"),
+        (vec![entry(b"a", EntryType::new(b'Z'), "")], "unknown entry type"),
         (vec![], "empty"),
     ];
     for (number, (headers, why)) in archives.into_iter().enumerate() {
@@ -169,7 +170,7 @@ fn no_archive_writes_outside_of_its_folder() {
         assert_eq!(fs::read_to_string(&outside).unwrap(), "safe", "{number}");
         assert_eq!(fs::metadata(&outside).unwrap().nlink(), 1, "{number}");
     }
-    // Devices are left out, and what is absolute is below the folder.
+    // Devices are skipped, and absolute paths are extracted below the directory.
     let to = dir.path().join("last");
     fs::create_dir(&to).unwrap();
     let mut tar = Builder::new(Vec::new());
@@ -201,7 +202,7 @@ fn numbers_that_are_huge_or_wrong_take_neither_memory_nor_time() {
 }
 
 proptest! {
-    /// Whatever comes, it ends and nothing panics.
+    /// Extraction terminates without a panic on any corrupted or truncated archive.
     #[test]
     fn any_bytes_are_taken_or_refused(place in 0..4_000_usize, byte: u8, end in 0..6_000_usize) {
         let dir = tempfile::tempdir().unwrap();

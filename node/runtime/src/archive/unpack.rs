@@ -1,5 +1,6 @@
-//! A tar becomes files in a folder. Nothing is written outside of that, whatever the tar says and whoever changes the folder meanwhile: the kernel
-//! refuses every path that leads out, and what has been made is only touched as the open file that it is.
+//! Extracts tar archives. Nothing is written outside the destination, even if the archive is
+//! malicious or the directory is modified concurrently: the kernel rejects every path that escapes
+//! it, and created files are modified only through their descriptors.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -19,33 +20,36 @@ use tar::EntryType;
 use super::reader::{Dress, Entry, Reader};
 use super::{at, attributes};
 
-/// Puts the data of a volume, or what an image is built from, into a folder that nobody else sees yet. Files that are there make way.
+/// Extracts volume data or a build context into a directory that is not in use yet. Existing files
+/// are replaced.
 ///
 /// # Errors
-/// What is wrong with the tar, or leads out of the folder.
+/// Fails if the archive is invalid or an entry would escape the directory.
 pub fn unpack_volume(tar: impl Read, folder: &Path) -> io::Result<()> {
     let mut tar = Reader::new(tar);
     let first = tar.first()?;
     Unpacker::new(folder, true, |_| ())?.all(first, tar)
 }
 
-/// Whether something begins as a tar does that has anything in it.
+/// Returns whether the input starts with a valid tar header.
 #[must_use]
 pub fn is_archive(what: impl Read) -> bool {
     Reader::new(what).is_begun()
 }
 
-/// Adds the files of a tar to those of a folder, which is the root for links on the way. Their owner may be another than the tar says.
+/// Extracts an archive into an existing directory, resolving symlinks with that directory as the
+/// root. `owner` overrides the owners in the archive.
 ///
 /// # Errors
-/// What is wrong with the tar, or leads out of the folder; or that its files have more than so many bytes.
+/// Fails if the archive is invalid, an entry would escape the directory, or the files total more
+/// than `room` bytes.
 pub fn unpack_into(tar: impl Read, folder: &Path, owner: Option<(u32, u32)>, mut room: u64) -> io::Result<()> {
     let mut tar = Reader::new(tar);
     let mut unpacker = Unpacker { within: ResolveFlags::IN_ROOT, ..Unpacker::new(folder, false, |_| ())? };
     let mut next = Some(tar.first()?);
     while let Some(mut entry) = next {
-        // Holes take no room, but whoever reads the file has to go through them.
-        room = room.checked_sub(entry.size).ok_or_else(|| refused("its files are larger than is accepted"))?;
+        // Holes count toward the limit: they use no disk space, but still take time to read.
+        room = room.checked_sub(entry.size).ok_or_else(|| refused("the files in the archive are larger than the size limit"))?;
         entry.dress.owner = owner.or(entry.dress.owner);
         unpacker.add(&entry, &mut tar).map_err(|error| at(&entry.path, error))?;
         next = tar.next()?;
@@ -54,14 +58,15 @@ pub fn unpack_into(tar: impl Read, folder: &Path, owner: Option<(u32, u32)>, mut
     unpacker.leave(|_| true)
 }
 
-/// Fills the new folder of a volume with what a user sent along.
+/// Populates a new volume with files that a user uploaded.
 pub(crate) fn fill(tar: impl Read, folder: &Path) -> io::Result<()> {
     let mut tar = Reader::new(tar);
     let first = tar.first()?;
     Unpacker::new(folder, true, without_rights)?.all(first, tar)
 }
 
-/// Takes away what gives an owner's rights to others. A plain tar has no times.
+/// Removes the setuid and setgid bits and all but user attributes. Also drops a zero mtime, which
+/// reproducible archives use in place of a time.
 pub(super) fn without_rights(dress: &mut Dress) {
     dress.mode &= 0o1777;
     dress.attributes.retain(|(name, _)| name.as_bytes().starts_with(b"user."));
@@ -70,16 +75,17 @@ pub(super) fn without_rights(dress: &mut Dress) {
 
 pub(super) struct Unpacker {
     root: File,
-    /// How no path leads out of it.
+    /// The `openat2` flags that confine paths to `root`.
     within: ResolveFlags,
-    /// Whether the folder itself becomes what the tar says of it.
+    /// Whether the archive's metadata is applied to the destination directory itself.
     is_new: bool,
-    /// What is not taken over.
+    /// Removes the metadata that must not be applied.
     limit: fn(&mut Dress),
-    /// The folder that was used last: files of one folder follow each other.
+    /// The most recently opened directory, cached because its files are consecutive in an archive.
     last: Option<(PathBuf, Rc<OwnedFd>)>,
-    /// The folders above the present entry. They are dressed when nothing more comes into them: that changes their times, they may be closed to us
-    /// then, and files would take their access lists over.
+    /// The parent directories of the current entry. Their metadata is applied only after their last
+    /// entry, because adding files changes the mtime, the mode may deny writing, and new files
+    /// would inherit the default ACL.
     folders: Vec<(PathBuf, Dress)>,
 }
 
@@ -91,12 +97,12 @@ impl Unpacker {
     pub(super) fn new(folder: &Path, is_new: bool, limit: fn(&mut Dress)) -> io::Result<Self> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let root = rustix::fs::open(folder, flags, Mode::empty()).map_err(|error| at(folder, error))?.into();
-        // Out of the root itself leads nothing, and links in it may well begin there.
+        // No path can escape `/`, and absolute symlinks are legitimate there.
         let within = if folder == Path::new("/") { ResolveFlags::IN_ROOT } else { ResolveFlags::BENEATH };
         Ok(Self { root, within, is_new, limit, last: None, folders: Vec::new() })
     }
 
-    /// Puts all of a tar into the folder.
+    /// Extracts the whole archive.
     pub(super) fn all(mut self, first: Entry, mut tar: Reader<impl Read>) -> io::Result<()> {
         let mut next = Some(first);
         while let Some(entry) = next {
@@ -119,11 +125,11 @@ impl Unpacker {
             }
             return Ok(());
         }
-        let name = path.file_name().ok_or_else(|| refused("the folder itself comes as a file"))?;
+        let name = path.file_name().ok_or_else(|| refused("the archive has a file in place of the destination directory"))?;
         let folder = &*self.folder(path.parent().unwrap_or(Path::new("")))?;
         let read_write = Mode::RUSR | Mode::WUSR;
         match entry.kind {
-            // Devices open the host, and sockets have nobody behind them.
+            // Device nodes would give access to the host.
             EntryType::Char | EntryType::Block => Ok(()),
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
                 let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -143,17 +149,17 @@ impl Unpacker {
                 let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC;
                 wear(openat(folder, name, flags, Mode::empty())?, &dress)
             }
-            // A second name for a file of the same archive.
+            // A hard link to an earlier file in the archive.
             EntryType::Link => {
                 let first = inside(&entry.link)?;
                 let there = self.folder(first.parent().unwrap_or(Path::new("")))?;
                 make(folder, name, || linkat(&*there, first.file_name().unwrap_or_default(), folder, name, AtFlags::empty()))
             }
-            other => Err(refused(&format!("it is of the unknown kind {:?}", char::from(other.as_byte())))),
+            other => Err(refused(&format!("unknown entry type {:?}", char::from(other.as_byte())))),
         }
     }
 
-    /// Opens a folder. It is made when it is not there, and the archive did not say what it is like.
+    /// Opens a directory, creating it with mode 0755 if it does not exist.
     fn folder(&mut self, path: &Path) -> io::Result<Rc<OwnedFd>> {
         if let Some((known, folder)) = &self.last
             && known == path
@@ -169,22 +175,22 @@ impl Unpacker {
             opened => opened,
         };
         let folder = Rc::new(opened.map_err(|error| match error {
-            Errno::XDEV => refused("it goes through a link that leads out"),
-            Errno::NOTDIR => refused("it goes through a file, and not a folder"),
+            Errno::XDEV => refused("the path contains a symlink that points outside the destination directory"),
+            Errno::NOTDIR => refused("a path component is not a directory"),
             _ => error.into(),
         })?);
         self.last = Some((path.to_owned(), Rc::clone(&folder)));
         Ok(folder)
     }
 
-    /// Opens a folder that is there. Links are followed, but not out of the root.
+    /// Opens an existing directory. Symlinks are followed, but cannot escape the root.
     fn below(&self, path: &Path) -> rustix::io::Result<OwnedFd> {
         let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         openat2(&self.root, path, flags, Mode::empty(), self.within | ResolveFlags::NO_MAGICLINKS)
     }
 
-    /// Dresses the last folders, for as long as nothing more comes into them.
+    /// Applies the metadata of pending directories, innermost first, while `is_over` returns true.
     fn leave(&mut self, is_over: impl Fn(&Path) -> bool) -> io::Result<()> {
         while let Some((path, dress)) = self.folders.pop_if(|(path, _)| is_over(path)) {
             wear(&*self.folder(&path)?, &dress).map_err(|error| at(&path, error))?;
@@ -193,11 +199,12 @@ impl Unpacker {
     }
 }
 
-/// Makes something that has to be new. What was there makes way, as with other tools, unless it is a folder.
+/// Runs an exclusive create. As in other tar tools, an existing file is replaced, but a directory
+/// is not.
 fn make<T>(folder: &OwnedFd, name: &OsStr, make: impl Fn() -> rustix::io::Result<T>) -> io::Result<T> {
     match make() {
         Err(Errno::EXIST) => match unlinkat(folder, name, AtFlags::empty()) {
-            Err(Errno::ISDIR) => Err(refused("there is a folder of that name")),
+            Err(Errno::ISDIR) => Err(refused("a directory with that name already exists")),
             Err(error) if error != Errno::NOENT => Err(error.into()),
             _ => Ok(make()?),
         },
@@ -205,7 +212,8 @@ fn make<T>(folder: &OwnedFd, name: &OsStr, make: impl Fn() -> rustix::io::Result
     }
 }
 
-/// The owner first: a change of it takes setuid and capabilities away.
+/// Applies metadata to an open file. The owner is set first, because `chown` clears setuid bits and
+/// capabilities.
 fn wear(file: impl AsFd, dress: &Dress) -> io::Result<()> {
     if let Some((uid, gid)) = dress.owner {
         fchown(&file, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)))?;
@@ -219,14 +227,15 @@ fn times(dress: &Dress) -> Option<Timestamps> {
     dress.time.map(|time| Timestamps { last_access: time, last_modification: time })
 }
 
-/// The path below the folder. As other tools do, the root at its beginning is left out.
+/// Converts an entry's path to a relative one. A leading `/` is stripped, as in other tar tools,
+/// and `..` is rejected.
 fn inside(path: &Path) -> io::Result<PathBuf> {
     let mut inside = PathBuf::new();
     for part in path.components() {
         match part {
             Component::Normal(name) => inside.push(name),
             Component::CurDir | Component::RootDir | Component::Prefix(_) => {}
-            Component::ParentDir => return Err(refused("it leads out of the folder")),
+            Component::ParentDir => return Err(refused("the path points outside the destination directory")),
         }
     }
     Ok(inside)

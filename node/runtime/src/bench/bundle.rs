@@ -1,4 +1,4 @@
-//! The same container as a bundle for another runtime.
+//! Creates OCI bundles that run the benchmark's container in other runtimes.
 
 use std::path::{Path, PathBuf};
 
@@ -6,15 +6,15 @@ use super::{StartBench, embedded};
 use crate::record::{Folder, Record, private_dir};
 use crate::spec::{self, Accounts};
 
-/// A directory with `config.json` and the pieces of an overlay.
+/// A directory with `config.json` and the overlay's directories.
 pub(super) struct Bundle {
     pub(super) dir: PathBuf,
-    /// Options of the overlay that is to be mounted on `rootfs`.
+    /// The mount options of the overlay for `rootfs`.
     pub(super) overlay: String,
 }
 
 impl Bundle {
-    /// Makes the bundle of one worker.
+    /// Creates the bundle for one benchmark worker.
     pub(super) async fn make(bench: &StartBench, dir: &Path, worker: u32) -> Result<Self, String> {
         let record = record(bench, worker).await?;
         let dir = dir.join(worker.to_string());

@@ -1,4 +1,4 @@
-//! The embedded runtime's turn.
+//! Measures the embedded runtime.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -11,7 +11,7 @@ use super::{StartBench, StartFigures, figures, machine_cpu};
 use crate::{ContainerConfig, Runtime, RuntimeError};
 
 pub(super) async fn measure(bench: &StartBench) -> Result<StartFigures, RuntimeError> {
-    // The first one starts the shim.
+    // Warm up: the first container also starts the shim.
     one(bench, 1).await?;
     let (next, last) = (AtomicU32::new(2), bench.containers + 2);
     let (begun, cpu) = (Instant::now(), machine_cpu());
@@ -29,7 +29,7 @@ pub(super) async fn measure(bench: &StartBench) -> Result<StartFigures, RuntimeE
     Ok(figures(bench, "cluster", wall, cpu))
 }
 
-/// The whole life of one container.
+/// Prepares, starts, waits for and removes one container.
 async fn one(bench: &StartBench, number: u32) -> Result<(), RuntimeError> {
     let config = config(bench, number);
     let mut events = bench.runtime.events();
@@ -40,20 +40,20 @@ async fn one(bench: &StartBench, number: u32) -> Result<(), RuntimeError> {
         if observed.phase == ContainerPhase::Exited {
             break observed;
         }
-        // A reader that lags behind looks again, as one that was told.
+        // Lagging is harmless, because the loop checks the state again.
         let _ = events.recv().await;
     };
     bench.runtime.remove(config.task).await?;
     match ended.container.exit_code {
         Some(0) => Ok(()),
-        code => Err(RuntimeError::Failed(format!("the command ended with {code:?} instead of 0: {:?}", ended.error))),
+        code => Err(RuntimeError::Failed(format!("the command exited with code {code:?} instead of 0: {:?}", ended.error))),
     }
 }
 
-/// A container of the bench.
+/// Returns the configuration of a benchmark container.
 pub(super) fn config(bench: &StartBench, number: u32) -> ContainerConfig {
     let container = ContainerSpec { image: bench.image.clone(), args: bench.command.clone(), init: false, ..ContainerSpec::default() };
-    // The high bits make the short ids differ.
+    // Use the high bits so that the short IDs differ.
     let task = TaskId::from_bits((u128::from(number) + 1) << 96);
     let spec = Arc::new(TaskSpec { container, network: NetworkMode::None, ..TaskSpec::default() });
     ContainerConfig {

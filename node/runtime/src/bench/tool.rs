@@ -1,4 +1,5 @@
-//! Another runtime's turn: as many shells as containers run at a time, each starting its share one after the other.
+//! Measures an external OCI runtime. One shell per concurrent worker runs its share of the
+//! containers in sequence.
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -10,7 +11,8 @@ use super::bundle::Bundle;
 use super::{StartBench, StartFigures, figures, machine_cpu};
 use crate::cgroup::ROOT;
 
-/// A mount namespace for the overlay; crun 1.8 also refuses to work where the empty v2 tree of a hybrid layout is in sight.
+/// Runs in a private mount namespace, which holds the overlay. It unmounts the empty v2 tree of a
+/// hybrid layout, because crun 1.8 refuses to run if that is visible.
 const SCRIPT: &str = r#"
 umount /sys/fs/cgroup/unified 2>/dev/null || true
 mount -t overlay overlay -o "$OVERLAY" "$BUNDLE/rootfs" || exit 1
@@ -40,7 +42,7 @@ pub(super) async fn measure(bench: &StartBench, name: &str, program: &Path) -> R
     outcome.map(|_| figures(bench, name, wall, cpu))
 }
 
-/// One run, and what it wrote.
+/// Runs one container and returns its output.
 pub(super) async fn output(bench: &StartBench, program: &Path, dir: &Path) -> Result<String, String> {
     let bundle = Bundle::make(bench, dir, 0).await?;
     let mut command = command(program, &dir.join("state"), &bundle, 0, 1);
@@ -50,7 +52,8 @@ pub(super) async fn output(bench: &StartBench, program: &Path, dir: &Path) -> Re
     outcome?
 }
 
-/// Other runtimes also make the parent of their groups in hierarchies where the embedded one does not look.
+/// Removes the parent cgroup from every hierarchy. Other runtimes also create it in hierarchies
+/// that the embedded runtime does not use.
 fn remove_parent(bench: &StartBench) {
     let hierarchies = std::fs::read_dir(ROOT).into_iter().flatten().flatten().map(|entry| entry.path());
     for root in hierarchies.chain([ROOT.into()]) {
@@ -68,7 +71,7 @@ fn command(program: &Path, state: &Path, bundle: &Bundle, worker: usize, share: 
 }
 
 fn run(mut command: Command) -> Result<String, String> {
-    // `output` would pipe stdout where nothing is said of it; the callers have chosen.
+    // The callers have already configured stdout.
     let child = command.stderr(Stdio::piped()).spawn().map_err(|error| error.to_string())?;
     let Output { status, stdout, stderr } = child.wait_with_output().map_err(|error| error.to_string())?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

@@ -1,4 +1,5 @@
-//! The shim as a program of its own, for tests and benchmarks of this crate; the product offers it as `cluster shim`.
+//! The shim as a separate binary, for this crate's tests and benchmarks. In production it runs as
+//! `cluster shim`.
 
 fn main() {
     cluster_runtime::shim::shim_main()

@@ -1,7 +1,9 @@
-//! The devices of a group in the unified tree (v2), where the kernel has no controller for them but asks a program: this writes that program,
-//! and hangs it on the group before the first program of a container runs there.
+//! Device access control for cgroup v2, which uses an eBPF program instead of a device controller.
+//! This module generates the program and attaches it to the cgroup before the container's first
+//! process runs.
 //!
-//! The kernel gives the program what is to be opened or made, and goes by its answer. It runs the program through its own checks first.
+//! The kernel verifies the program when it is loaded, and then runs it to allow or deny each `open`
+//! and `mknod` of a device.
 
 use std::fs::File;
 use std::io;
@@ -10,7 +12,7 @@ use std::path::Path;
 
 use crate::spec::Rule;
 
-/// One instruction of the kernel's machine (`struct bpf_insn`).
+/// An eBPF instruction (`struct bpf_insn`).
 #[repr(C)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Instruction {
@@ -20,7 +22,7 @@ struct Instruction {
     value: i32,
 }
 
-// Registers: the answer, what is asked for, and its parts.
+// Registers for the result, the access request, and the request's fields.
 const ANSWER: u8 = 0;
 const QUESTION: u8 = 1;
 const KIND: u8 = 2;
@@ -28,7 +30,7 @@ const ACCESS: u8 = 3;
 const MAJOR: u8 = 4;
 const MINOR: u8 = 5;
 
-// Codes (`linux/bpf_common.h`, `linux/bpf.h`).
+// Opcodes from `linux/bpf_common.h` and `linux/bpf.h`.
 const LOAD: u8 = 0x61;
 const AND: u8 = 0x54;
 const SHIFT_RIGHT: u8 = 0x74;
@@ -46,7 +48,7 @@ fn between(code: u8, to: u8, from: u8) -> Instruction {
     Instruction { code, registers: to | from << 4, offset: 0, value: 0 }
 }
 
-/// The program for some rules. The last one that fits holds, so it asks that one first.
+/// Compiles the rules. The last matching rule wins, so they are checked in reverse order.
 fn program(rules: &[Rule]) -> Vec<Instruction> {
     let load = |register, offset| Instruction { offset, ..between(LOAD, register, QUESTION) };
     let mut program =
@@ -56,7 +58,8 @@ fn program(rules: &[Rule]) -> Vec<Instruction> {
     program
 }
 
-/// Answers if the rule fits, or else goes on behind it.
+/// Compiles one rule. The code returns the rule's verdict if it matches, and otherwise falls
+/// through.
 fn check(rule: &Rule) -> Vec<Instruction> {
     let access: i32 =
         [('m', 1), ('r', 2), ('w', 4)].into_iter().filter(|(letter, _)| rule.access.contains(*letter)).map(|(_, bit)| bit).sum();
@@ -65,7 +68,7 @@ fn check(rule: &Rule) -> Vec<Instruction> {
     if rule.kind != 'a' {
         checks.push(plain(JUMP_UNLESS, KIND, if rule.kind == 'b' { 1 } else { 2 }));
     }
-    // All that is asked for must be allowed by one rule.
+    // A single rule must cover all requested access types.
     checks.extend([between(COPY, QUESTION, ACCESS), plain(AND, QUESTION, access), between(JUMP_UNLESS_SAME, QUESTION, ACCESS)]);
     checks.extend(rule.major.map(|major| plain(JUMP_UNLESS, MAJOR, number(major))));
     checks.extend(rule.minor.map(|minor| plain(JUMP_UNLESS, MINOR, number(minor))));
@@ -79,7 +82,7 @@ fn check(rule: &Rule) -> Vec<Instruction> {
     checks
 }
 
-/// What the kernel is told of a program (`union bpf_attr`, BPF_PROG_LOAD).
+/// The arguments of `BPF_PROG_LOAD` (`union bpf_attr`).
 #[repr(C)]
 #[derive(Default)]
 struct Load {
@@ -94,7 +97,7 @@ struct Load {
     flags: u32,
 }
 
-/// Where it is to be asked (BPF_PROG_ATTACH).
+/// The arguments of `BPF_PROG_ATTACH`.
 #[repr(C)]
 struct Attach {
     group: u32,
@@ -107,13 +110,13 @@ const PROG_LOAD: libc::c_int = 5;
 const PROG_ATTACH: libc::c_int = 8;
 const TYPE_CGROUP_DEVICE: u32 = 15;
 const CGROUP_DEVICE: u32 = 6;
-/// Programs of the groups above are asked too.
+/// `BPF_F_ALLOW_MULTI`: the programs of ancestor cgroups run as well.
 const ALLOW_MULTI: u32 = 2;
 
-/// Holds the processes of a group to some rules, from now on.
+/// Attaches a filter that enforces `rules` on the processes of a cgroup.
 ///
 /// # Errors
-/// When the group is not there, or the kernel takes no such programs.
+/// Fails if the cgroup does not exist or the kernel does not support device programs.
 pub(super) fn hold(group: &Path, rules: &[Rule]) -> io::Result<()> {
     let (program, group) = (load(rules)?, File::open(group)?);
     let number = |fd: i32| u32::try_from(fd).unwrap_or(u32::MAX);
@@ -136,13 +139,13 @@ fn load(rules: &[Rule]) -> io::Result<OwnedFd> {
         ..Load::default()
     };
     let program = ask(PROG_LOAD, &load)?;
-    #[expect(unsafe_code, reason = "a descriptor of the kernel comes as a number")]
+    #[expect(unsafe_code, reason = "the system call returns a new descriptor as an integer")]
     let program = unsafe { OwnedFd::from_raw_fd(program) };
     Ok(program)
 }
 
 fn ask<T>(what: libc::c_int, attributes: &T) -> io::Result<i32> {
-    #[expect(unsafe_code, reason = "the C library has no function for it; the attributes outlive the call and have the size that is told")]
+    #[expect(unsafe_code, reason = "libc has no wrapper for bpf(2); the attributes outlive the call and have the size passed")]
     let answer = unsafe { libc::syscall(libc::SYS_bpf, what, std::ptr::from_ref(attributes), size_of::<T>()) };
     if answer < 0 { Err(io::Error::last_os_error()) } else { Ok(i32::try_from(answer).unwrap_or(-1)) }
 }
@@ -157,14 +160,16 @@ mod tests {
         Rule { allow, kind, major: numbers.0, minor: numbers.1, access: access.to_owned() }
     }
 
-    /// Where this machine has its unified tree: any host with systemd has one, in a hybrid layout beside the v1 controllers.
+    /// Returns a test cgroup path in the v2 tree. Every host with systemd mounts that tree, even in
+    /// the hybrid layout.
     fn unified() -> std::path::PathBuf {
         let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap();
         let found = mounts.lines().find_map(|line| line.split_once(" cgroup2 ")?.0.split(' ').nth(1)).unwrap();
         Path::new(found).join(format!("cluster-devices-{}", std::process::id()))
     }
 
-    /// The real kernel judges: a shell in a group tries each thing, and says what it could do.
+    /// Tests against the real kernel: a shell in the cgroup tries each access and prints those that
+    /// succeed.
     #[test]
     fn processes_are_held_to_their_rules() {
         let group = unified();

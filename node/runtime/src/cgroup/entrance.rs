@@ -1,4 +1,5 @@
-//! How a process enters control groups by itself. The files are opened beforehand: inside a container they cannot be.
+//! Lets a process move itself into cgroups. The files are opened in advance, because they are not
+//! accessible inside a container.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -6,24 +7,24 @@ use std::path::PathBuf;
 
 use super::Layout;
 
-/// See the module.
+/// The open `cgroup.procs` or `tasks` files of the cgroups to join.
 #[derive(Default)]
 pub(crate) struct Entrance(Vec<File>);
 
 impl Layout {
-    /// The way into some folders, one of each hierarchy.
+    /// Opens the files needed to join the given cgroup directories, one per hierarchy.
     pub(crate) fn entrance(&self, folders: impl IntoIterator<Item = PathBuf>) -> io::Result<Entrance> {
-        // To move a process, the kernel stops all forks and waits for every processor: 6 to 23 ms. A thread that moves itself is spared that,
-        // where v1 lets it.
+        // To move a process, the kernel blocks all forks and synchronizes with every CPU, which
+        // takes 6 to 23 ms. On v1, a thread that moves itself through `tasks` avoids that cost.
         let file = if *self == Self::Unified { "cgroup.procs" } else { "tasks" };
         folders.into_iter().map(|folder| File::options().write(true).open(folder.join(file))).collect::<io::Result<_>>().map(Entrance)
     }
 }
 
 impl Entrance {
-    /// Moves the calling process, which has one thread.
+    /// Moves the calling process, which must be single-threaded, into the cgroups.
     pub(crate) fn enter(&self) -> io::Result<()> {
-        // 0 is the writer itself, also where it is not known by the number that it has here.
+        // 0 means the writing process, regardless of its PID namespace.
         self.0.iter().try_for_each(|mut file| file.write_all(b"0"))
     }
 }

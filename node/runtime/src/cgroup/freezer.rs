@@ -1,4 +1,4 @@
-//! Holds all processes of a control group where they are, and lets them go on.
+//! Freezes and thaws all processes in a cgroup.
 
 use std::fs;
 use std::io;
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use super::Layout;
 
-/// See the module.
+/// The freezer of one cgroup.
 #[derive(Debug, Clone)]
 pub(crate) struct Freezer {
     folder: PathBuf,
@@ -14,7 +14,7 @@ pub(crate) struct Freezer {
 }
 
 impl Layout {
-    /// What freezes a group; nothing where the host has no such controller.
+    /// Returns the cgroup's freezer, or `None` if the host has no freezer controller.
     pub(crate) fn freezer(&self, group: &str) -> Option<Freezer> {
         let folder = self.folder("freezer", group)?;
         Some(Freezer { folder, is_unified: *self == Self::Unified })
@@ -22,7 +22,7 @@ impl Layout {
 }
 
 impl Freezer {
-    /// Begins to hold them, or lets them go on.
+    /// Starts freezing the processes, or thaws them.
     pub(crate) fn hold(&self, is_held: bool) -> io::Result<()> {
         let (file, word) = match (self.is_unified, is_held) {
             (true, true) => ("cgroup.freeze", "1"),
@@ -33,7 +33,8 @@ impl Freezer {
         fs::write(self.folder.join(file), word)
     }
 
-    /// Whether they all stand still. One that waits for a disk does so a moment later.
+    /// Returns whether all processes are frozen. A process that is waiting for disk I/O freezes
+    /// slightly later.
     pub(crate) fn is_still(&self) -> io::Result<bool> {
         if self.is_unified {
             return Ok(fs::read_to_string(self.folder.join("cgroup.events"))?.lines().any(|line| line == "frozen 1"));

@@ -1,7 +1,8 @@
-//! The control group of one guest of a container, below the container's: whatever the guest starts is in it, so all of it can be killed.
+//! A child cgroup of a container for one exec process or probe. It contains all descendants of that
+//! process, so they can be killed together.
 //!
-//! With v1 only one hierarchy gets a group of its own, the freezer where there is one; in the others a guest is in its container's group,
-//! and so held to the container's limits everywhere.
+//! On v1, the child cgroup is created in only one hierarchy, preferably the freezer. In the others
+//! the process joins the container's own cgroup. The container's limits apply either way.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -10,24 +11,26 @@ use nix::poll::poll;
 
 use super::{Entrance, Layout, ROOT, child_groups, kill_tree};
 
-/// Names of groups below the container's begin so, and the PID of who attends the guest follows.
+/// The name of a child cgroup is one of these prefixes followed by the PID of the supervising
+/// process.
 const CHECK: &str = "probe-";
 const EXEC: &str = "exec-";
-/// How long killed processes may take to go.
+/// Together with `KILL_INTERVAL_MS`, bounds the wait for killed processes to exit.
 const TRIES: u32 = 200;
 const PAUSE_MS: u8 = 10;
 
-/// A group for one guest.
+/// The cgroup of one exec process or probe.
 pub(crate) struct GuestGroup {
     folder: PathBuf,
     entrance: Entrance,
 }
 
 impl Layout {
-    /// Makes the group of a check. There is one at a time: what an earlier one left, or still does for an agent that is gone, is killed.
+    /// Creates the cgroup for a probe. Only one probe runs at a time, so any earlier probe is
+    /// killed first, including one that a previous agent started.
     ///
     /// # Errors
-    /// The container's group is not there: it has ended.
+    /// Fails if the container's cgroup does not exist because the container has exited.
     pub(crate) fn check_group(&self, container: &str) -> io::Result<GuestGroup> {
         let own = self.own_hierarchy().join(container.trim_start_matches('/'));
         for earlier in child_groups(&own).into_iter().filter(|folder| is_check(folder)) {
@@ -36,10 +39,10 @@ impl Layout {
         self.guest_group(container, CHECK)
     }
 
-    /// Makes the group of what a user runs in the container.
+    /// Creates the cgroup for a command that a user runs in the container.
     ///
     /// # Errors
-    /// As [`Layout::check_group`].
+    /// See [`Layout::probe_group`].
     pub(crate) fn exec_group(&self, container: &str) -> io::Result<GuestGroup> {
         self.guest_group(container, EXEC)
     }
@@ -47,7 +50,7 @@ impl Layout {
     fn guest_group(&self, container: &str, prefix: &str) -> io::Result<GuestGroup> {
         let own = self.own_hierarchy().join(container.trim_start_matches('/'));
         let folder = own.join(format!("{prefix}{}", std::process::id()));
-        // An earlier attendant with this number may have left one.
+        // An earlier supervisor with the same PID may have left the cgroup behind.
         if !folder.is_dir() {
             fs::create_dir(&folder)?;
         }
@@ -61,7 +64,7 @@ impl Layout {
             Self::Unified => PathBuf::from(ROOT),
             Self::Split { controllers } => {
                 let found = ["freezer", "pids"].iter().find_map(|wanted| controllers.iter().find(|name| has(name, wanted)));
-                // A group of cpuset takes no process before it is given processors, so that one is the last choice.
+                // Avoid cpuset, whose cgroups reject processes until CPUs are assigned.
                 let any = || controllers.iter().find(|name| !has(name, "cpuset"));
                 found.or_else(any).map_or_else(|| PathBuf::from(ROOT), |name| Path::new(ROOT).join(name))
             }
@@ -70,22 +73,23 @@ impl Layout {
 }
 
 impl GuestGroup {
-    /// Moves the calling process into it.
+    /// Moves the calling process into the cgroup.
     pub(crate) fn join(&self) -> io::Result<()> {
         self.entrance.enter()
     }
 
-    /// Kills what is in it now.
+    /// Kills all processes in the cgroup.
     pub(crate) fn kill(&self) {
         kill_at_once(&self.folder);
     }
 
-    /// Takes it away if nothing is in it; else it goes with the container.
+    /// Removes the cgroup if it is empty. Otherwise it is removed with the container.
     pub(crate) fn leave(self) {
         let _ = fs::remove_dir(&self.folder);
     }
 
-    /// Kills whatever is in it and takes it away. False when something does not end: then it goes with the container.
+    /// Kills all processes and removes the cgroup. Returns false if a process does not exit; the
+    /// cgroup is then removed with the container.
     pub(crate) fn end(self) -> bool {
         let cleared = clear(&self.folder);
         for _ in 0..TRIES {
@@ -102,7 +106,7 @@ fn is_check(folder: &Path) -> bool {
     folder.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with(CHECK))
 }
 
-/// Kills until nothing is left.
+/// Kills processes until the cgroup is empty. Returns false on timeout.
 fn clear(folder: &Path) -> bool {
     for _ in 0..TRIES {
         if fs::read_to_string(folder.join("cgroup.procs")).unwrap_or_default().is_empty() {
@@ -114,12 +118,13 @@ fn clear(folder: &Path) -> bool {
     false
 }
 
-/// Only who attends a guest waits here, a process without an async runtime.
+/// Sleeps briefly. Blocking is fine because the supervising process has no async runtime.
 fn pause() {
     let _ = poll(&mut [], PAUSE_MS);
 }
 
-/// One blow for all of them where the kernel has it (v2, 5.14). Elsewhere they are frozen meanwhile, so that none forks away from it.
+/// Kills all processes atomically with `cgroup.kill` (v2, Linux 5.14). Otherwise freezes them
+/// during the kill, so that none can escape by forking.
 fn kill_at_once(folder: &Path) {
     if fs::write(folder.join("cgroup.kill"), "1").is_ok() {
         return;

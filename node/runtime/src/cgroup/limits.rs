@@ -1,4 +1,4 @@
-//! The limits of a group: which file takes what, in either version of control groups.
+//! Maps resource limits to the control files of cgroup v1 and v2.
 
 use std::{fs, io};
 
@@ -10,18 +10,20 @@ use crate::Standalone;
 use crate::spec::{CPU_PERIOD, cpu_quota, memory_and_swap, most_processes};
 
 impl Layout {
-    /// Changes the limits of a group that has some.
+    /// Updates the limits of an existing cgroup.
     pub(crate) fn limit(&self, group: &str, limits: &Limits, more: &Standalone) -> io::Result<()> {
         let files = files(*self == Self::Unified, limits, more);
-        // Memory may never be more than memory and swap, so which of the two has to go first depends on the old values.
+        // The memory limit may never exceed the memory+swap limit, so the required order depends on
+        // the old values. Retry the writes that fail the first time.
         let refused: Vec<_> = files.iter().filter(|file| self.write(group, file).is_err()).collect();
         refused.into_iter().try_for_each(|file| self.write(group, file))
     }
 
-    /// Gives a new group its limits: what it has anyway is not written.
+    /// Sets the limits of a new cgroup, skipping values that equal the kernel's defaults.
     pub(super) fn limit_new(&self, group: &str, limits: &Limits, more: &Standalone) -> io::Result<()> {
         let free = files(*self == Self::Unified, &Limits { pids: PIDS_MAX, ..Limits::default() }, &Standalone::default());
-        // Nobody asked for the usual number of processes, so a host that cannot count them may go without.
+        // The default PID limit was not requested explicitly, so skip it on hosts without the pids
+        // controller.
         let is_needed = |file: &&(&str, String)| !free.contains(file) && (file.0 != "pids.max" || limits.pids > 0 || self.has("pids"));
         files(*self == Self::Unified, limits, more).iter().filter(is_needed).try_for_each(|file| self.write(group, file))
     }
@@ -30,14 +32,14 @@ impl Layout {
         let path = self.folder(file.split('.').next().unwrap_or_default(), group).map(|folder| folder.join(file));
         match path.filter(|path| path.exists()) {
             Some(path) => fs::write(path, value).map_err(|error| io::Error::new(error.kind(), format!("{file}: {error}"))),
-            // A host may count no swap.
+            // Swap accounting may be disabled on this host.
             None if file.contains(".memsw.") || file.contains(".swap.") => Ok(()),
-            None => Err(io::Error::new(io::ErrorKind::Unsupported, format!("the control groups of this host have no {file}"))),
+            None => Err(io::Error::new(io::ErrorKind::Unsupported, format!("this host does not support the cgroup setting {file}"))),
         }
     }
 }
 
-/// What is written where.
+/// Returns the control files to write and their values.
 fn files(is_unified: bool, limits: &Limits, more: &Standalone) -> Vec<(&'static str, String)> {
     let none = if is_unified { "max" } else { "-1" };
     let text = |value: Option<u64>| value.map_or(none.to_owned(), |value| value.to_string());
@@ -60,15 +62,16 @@ fn files(is_unified: bool, limits: &Limits, more: &Standalone) -> Vec<(&'static 
             ("cpu.shares", shares.to_string()),
         ],
     };
-    // The two versions mean another usual weight.
+    // v1 and v2 have different default weights, so set the weight only if shares were specified.
     files.retain(|(file, _)| *file != "cpu.weight" || more.cpu_shares > 0);
     files.push(("pids.max", most_processes(limits).map_or("max".to_owned(), |most| most.to_string())));
     files.extend(Some(("cpuset.cpus", more.cpus.clone())).filter(|_| !more.cpus.is_empty()));
     files
 }
 
-/// Converts v1 shares to a v2 weight as runc and crun do. On logarithmic scales, the curve is the parabola through
-/// the minimums (2 and 1), the defaults (1024 and 100) and the maximums (262144 and 10000).
+/// Converts v1 shares to a v2 weight as runc and crun do. On logarithmic scales, the curve is the
+/// parabola through the minimums (2 and 1), the defaults (1024 and 100) and the maximums (262144
+/// and 10000).
 #[expect(clippy::cast_possible_truncation, reason = "the weight is at most 10000")]
 fn cpu_weight(shares: u64) -> u64 {
     let x = (shares as f64).log2();

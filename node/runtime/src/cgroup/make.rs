@@ -1,7 +1,9 @@
-//! Makes the group of a container, with its limits and its devices. Called by the keeper, before there is a process for it.
+//! Creates a container's cgroup with its limits and device rules. The container monitor calls this
+//! before it starts the container's process.
 //!
-//! The parent of a node's groups comes with the first and goes with the last. Many keepers may find it missing or half set up at once, so each
-//! looks at its own new group, and does for the parent what is lacking there.
+//! The node's parent cgroup is created with the first container and removed with the last. Several
+//! monitors may find it missing or partly configured at the same time, so each checks its own new
+//! cgroup and completes the parent's setup as needed.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -11,11 +13,11 @@ use super::{Layout, ROOT, devices, scope};
 use crate::record::Record;
 use crate::spec::{self, Rule};
 
-/// Controllers of the unified tree that limit or count for a container.
+/// The cgroup v2 controllers used for a container's limits and accounting.
 const USED: [&str; 5] = ["cpu", "cpuset", "io", "memory", "pids"];
 
 impl Layout {
-    /// See the module.
+    /// Creates and configures the cgroup of a container.
     pub(crate) fn make(&self, record: &Record) -> io::Result<()> {
         let group = &record.cgroup;
         // Only systemd may create the scope's own cgroup.
@@ -29,13 +31,13 @@ impl Layout {
             devices::hold(&folder, &rules)?;
         } else {
             self.folder("cpuset", group).map_or(Ok(()), |folder| give_processors(&folder))?;
-            let folder = self.folder("devices", group).ok_or_else(|| io::Error::other("this host has no controller for devices"))?;
+            let folder = self.folder("devices", group).ok_or_else(|| io::Error::other("this host has no devices cgroup controller"))?;
             list_devices(&folder, &rules)?;
         }
         self.limit_new(group, &record.config.spec.limits, &record.config.standalone.clone().unwrap_or_default())
     }
 
-    /// Whether the host has a controller.
+    /// Returns whether the host has a controller.
     pub(crate) fn has(&self, controller: &str) -> bool {
         match self {
             Self::Unified => controllers(Path::new(ROOT)).iter().any(|name| name == controller),
@@ -48,8 +50,8 @@ fn controllers(folder: &Path) -> Vec<String> {
     fs::read_to_string(folder.join("cgroup.controllers")).unwrap_or_default().split_whitespace().map(str::to_owned).collect()
 }
 
-/// A group has the controllers that all above it pass down. One that stays away is missed by the limit that needs it.
-/// Nothing above `top` is written.
+/// Enables the missing controllers in every ancestor of the cgroup, up to `top`. Errors are ignored
+/// here; a limit that needs a missing controller fails later.
 fn enable_controllers(folder: &Path, top: &Path) {
     let has = controllers(folder);
     let above: Vec<&Path> = folder.ancestors().skip(1).take_while(|above| above.starts_with(top)).collect();
@@ -60,7 +62,8 @@ fn enable_controllers(folder: &Path, top: &Path) {
     }
 }
 
-/// A v1 group takes no process before it has processors and memory. It gets its parent's, and the next ones are born with them.
+/// Copies the parent's CPUs and memory nodes, without which a v1 cpuset rejects processes. Later
+/// child cgroups inherit them automatically.
 fn give_processors(folder: &Path) -> io::Result<()> {
     let Some(parent) = folder.parent() else { return Ok(()) };
     if !fs::read_to_string(folder.join("cpuset.mems"))?.trim().is_empty() {
@@ -73,7 +76,8 @@ fn give_processors(folder: &Path) -> io::Result<()> {
     fs::write(folder.join("cgroup.clone_children"), "1")
 }
 
-/// A new group may use what its parent may, until a rule takes all away.
+/// Writes the v1 device rules. A new cgroup inherits its parent's access, so nothing is written
+/// unless a rule denies access.
 fn list_devices(folder: &Path, rules: &[Rule]) -> io::Result<()> {
     if rules.iter().all(|rule| rule.allow) {
         return Ok(());

@@ -1,11 +1,11 @@
 //! The systemd scope that holds all containers on hosts with systemd and cgroup v2.
 //!
-//! systemd is the only writer of the cgroup tree, except below units with `Delegate=yes`. The daemon's
-//! own unit cannot hold the containers, because systemd before version 254 cannot start a service again
-//! while controllers are enabled below its cgroup. A transient scope holds them instead.
+//! systemd is the only writer of the cgroup tree, except below units with `Delegate=yes`. The
+//! daemon's own unit cannot hold the containers, because systemd before version 254 cannot restart
+//! a service while controllers are enabled below its cgroup. A transient scope holds them instead.
 //!
-//! Spawners join the scope before they start a container, so keepers are in it too. systemd removes the
-//! scope when its last process has exited.
+//! Spawners join the scope before they start a container, so container monitors are in it too.
+//! systemd removes the scope when its last process has exited.
 
 use std::fs;
 use std::io;
@@ -17,13 +17,15 @@ use super::{Layout, ROOT};
 const UNIT: &str = "cluster-containers.scope";
 /// The scope's cgroup, relative to the root of the tree.
 pub(crate) const CGROUP: &str = "/system.slice/cluster-containers.scope";
-/// The child cgroup for spawners and keepers. A cgroup that enables controllers cannot have processes.
+/// The child cgroup for spawners and container monitors. A cgroup that enables controllers cannot
+/// have processes.
 const SHIMS: &str = "shims";
 
 const PROPERTIES: [&str; 3] = [
     "Delegate=yes",
     "TasksMax=infinity",
-    // Units stop in reverse order, so containers are still running while one of these stops them at shutdown.
+    // Units stop in reverse order, so containers are still running while one of these stops them at
+    // shutdown.
     "Before=cluster.service cluster-shutdown.service",
 ];
 
@@ -47,10 +49,12 @@ pub(crate) fn has_process(pid: u32) -> bool {
     groups.lines().filter_map(|line| line.strip_prefix("0::")).any(contains)
 }
 
-/// Moves a process into the scope, which is started if necessary. This blocks until systemd responds.
+/// Moves a process into the scope, which is started if necessary. This blocks until systemd
+/// responds.
 ///
 /// # Errors
-/// systemd refuses. That can be temporary, while another process starts the scope or systemd removes it.
+/// Fails if systemd rejects the request. That can be temporary, while another process starts the
+/// scope or systemd removes it.
 pub(crate) fn join(pid: u32) -> io::Result<()> {
     let shims = directory().join(SHIMS);
     let events = fs::read_to_string(directory().join("cgroup.events")).unwrap_or_default();

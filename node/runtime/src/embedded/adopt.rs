@@ -1,4 +1,5 @@
-//! What an agent does first: finds the containers that an earlier one left, and clears away what belongs to none.
+//! Recovery at agent startup: adopts the containers that a previous agent left and removes orphaned
+//! directories and cgroups.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -16,12 +17,12 @@ use crate::RuntimeError;
 use crate::record::{self, Exit, Record, Started};
 use crate::shim::{UNKNOWN_CODE, UNKNOWN_END};
 
-/// How long a killed container may take to end.
+/// How long to wait for a killed container to exit.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Fills the table of containers from the disk.
+/// Loads the container table from disk.
 pub(super) async fn adopt(shared: &Arc<Shared>) -> Result<(), RuntimeError> {
-    for task in folders(&shared.containers_dir()).map_err(failed("read the containers' directory"))? {
+    for task in folders(&shared.containers_dir()).map_err(failed("read the containers directory"))? {
         match find(shared, task).await {
             Some(container) => drop(shared.map().insert(task, container)),
             None => {
@@ -36,26 +37,26 @@ pub(super) async fn adopt(shared: &Arc<Shared>) -> Result<(), RuntimeError> {
     Ok(())
 }
 
-/// Ends what may run from a folder that is of no use: nothing runs that nobody can stop.
+/// Kills any container that runs from an unusable directory, because it could not be stopped later.
 async fn abandon(shared: &Shared, task: TaskId) {
     let Ok(Some(started)) = record::load::<Started>(&shared.folder(task).state()) else { return };
-    tracing::warn!(%task, "a container whose record cannot be read is removed");
+    tracing::warn!(%task, "removing a container whose record is unreadable");
     started.init.signal(libc::SIGKILL);
     if timeout(PATIENCE, watch::gone(started.keeper)).await.is_err() {
-        tracing::warn!(%task, "it does not end");
+        tracing::warn!(%task, "the container did not exit after SIGKILL");
     }
 }
 
 fn folders(dir: &Path) -> io::Result<Vec<TaskId>> {
     let mut tasks = Vec::new();
     for entry in std::fs::read_dir(dir)? {
-        // Names that are no ids are none of ours.
+        // Ignore entries whose names are not task IDs.
         tasks.extend(entry?.file_name().to_str().and_then(|name| name.parse::<TaskId>().ok()));
     }
     Ok(tasks)
 }
 
-/// The container in a folder; none when the folder is of no use.
+/// Recovers the container in a directory. Returns `None` if the directory is unusable.
 async fn find(shared: &Arc<Shared>, task: TaskId) -> Option<Arc<Container>> {
     let folder = shared.folder(task);
     let record = record::load::<Record>(&folder.container()).ok()??;
@@ -76,21 +77,22 @@ async fn find(shared: &Arc<Shared>, task: TaskId) -> Option<Arc<Container>> {
             let exit =
                 Exit { code: UNKNOWN_CODE, oom: false, at: watch::now_ms(), error: Some(format!("the host was restarted: {UNKNOWN_END}")) };
             if let Err(error) = record::save(&container.folder.exit(), &exit, true) {
-                tracing::warn!(%error, %task, "the container's end could not be recorded");
+                tracing::warn!(%error, %task, "failed to record the container's exit");
             }
             release::exited(shared, &container, &exit).await;
         }
         (Some(started), None) => {
-            // Who held it is gone with the earlier agent.
+            // Thaw the container in case the previous agent exited while it was frozen.
             if let Some(Err(error)) = shared.layout.freezer(&container.record.cgroup).map(|freezer| freezer.hold(false)) {
-                tracing::debug!(%error, %task, "a container that may be held could not be let go");
+                tracing::debug!(%error, %task, "failed to thaw a possibly frozen container");
             }
             container.set_running(&started);
             watch::spawn(shared, &container);
         }
-        // Prepared in this boot it is still good, unless its network namespace went with the host that it was on, or may be another one's now.
+        // A container prepared during this boot is still usable, unless its network namespace is
+        // gone or is shared and may now belong to another container.
         (None, None) if same_boot && has_network(&container.record) => {}
-        // It is prepared anew before each start, and may have files.
+        // A standalone container is prepared again before each start, and its files must be kept.
         (None, None) if container.is_standalone() => {}
         (None, None) => return None,
     }
@@ -101,14 +103,14 @@ fn has_network(record: &Record) -> bool {
     record.config.beside.is_none() && record.netns.as_deref().is_none_or(namespace::is_alive)
 }
 
-/// Kills and removes groups below this node's parent that belong to no container.
+/// Kills and removes the cgroups below this node's parent cgroup that belong to no container.
 async fn clear_groups(shared: &Shared, parent: &str) {
     let known: BTreeSet<String> = shared.map().values().map(|container| container.record.cgroup.clone()).collect();
     for group in groups(shared, parent).difference(&known) {
-        tracing::info!(group, "a control group of no container is removed");
+        tracing::info!(group, "removing an orphaned cgroup");
         shared.layout.kill(group);
         if let Err(error) = remove::remove_group(&shared.layout, group).await {
-            tracing::warn!(%error, group, "the control group could not be removed");
+            tracing::warn!(%error, group, "failed to remove the cgroup");
         }
     }
     if !known.iter().any(|group| Path::new(group).starts_with(parent)) {
@@ -116,7 +118,7 @@ async fn clear_groups(shared: &Shared, parent: &str) {
     }
 }
 
-/// The groups below a parent, in whichever hierarchy.
+/// Returns the children of a cgroup across all hierarchies.
 fn groups(shared: &Shared, parent: &str) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for folder in shared.layout.folders(parent) {

@@ -1,4 +1,4 @@
-//! Attaches a caller to the process of a container, through its keeper.
+//! Attaches a client to a container's main process through the container monitor.
 
 use std::io;
 use std::sync::Arc;
@@ -11,24 +11,26 @@ use super::exec::running;
 use super::streams::Streams;
 use super::{Shared, failed};
 use crate::exec::{Control, Execution, TerminalSize};
-use crate::shim::call_keeper;
+use crate::shim::call_monitor;
 use crate::{RuntimeError, signal};
 
-/// What a container writes from now on, and the way to its input. The container goes on without its caller.
+/// Returns the container's input and its output from now on. The container keeps running when the
+/// client detaches.
 pub(super) fn attach(shared: &Shared, task: TaskId) -> Result<Execution, RuntimeError> {
     let (container, _) = (shared.find(task)?, running(shared, task)?);
-    let streams = Streams::pipes().map_err(failed("connect the caller"))?;
-    call_keeper(&container.folder, TerminalSize::default(), &streams.theirs).map_err(|error| refused(&error))?;
+    let streams = Streams::pipes().map_err(failed("create pipes for the client"))?;
+    call_monitor(&container.folder, TerminalSize::default(), &streams.theirs).map_err(|error| refused(&error))?;
     Ok(execution(container, streams))
 }
 
-/// A container as somebody holds it whose streams its keeper has.
+/// Builds the [`Execution`] for a container whose monitor has received the other ends of the
+/// streams.
 pub(super) fn execution(container: Arc<Container>, Streams { input, output, errors, .. }: Streams) -> Execution {
     let reads = container.record.config.spec.container.interactive;
     let input = if reads { input } else { Box::new(tokio::io::sink()) };
     let ended = Arc::clone(&container);
     let control = move |control| match control {
-        Control::Size(size) => drop(call_keeper(&container.folder, size, &[])),
+        Control::Size(size) => drop(call_monitor(&container.folder, size, &[])),
         Control::Signal(name) => {
             if let (Some(number), Some(started)) = (signal::number(&name), container.started()) {
                 started.init.signal(number);
@@ -48,6 +50,6 @@ fn refused(error: &io::Error) -> RuntimeError {
         io::ErrorKind::NotFound => RuntimeError::Rejected(
             "the container was started by an older version of cluster: restart the service to attach to it".to_owned(),
         ),
-        _ => RuntimeError::Failed(format!("cannot reach the container's keeper: {error}")),
+        _ => RuntimeError::Failed(format!("cannot connect to the container monitor: {error}")),
     }
 }

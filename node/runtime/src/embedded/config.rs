@@ -1,4 +1,4 @@
-//! What the embedded runtime is given by the daemon.
+//! The configuration and dependencies that the daemon passes to the embedded runtime.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -13,40 +13,43 @@ use crate::record::Tree;
 use crate::spec::ImageSettings;
 use crate::{DockerSockets, ImageHold, RuntimeError};
 
-/// How the runtime is set up.
+/// The configuration of the embedded runtime.
 #[derive(Clone)]
 pub struct EmbeddedConfig {
-    /// Everything it keeps is below this directory, which only root may enter.
+    /// The directory for the runtime's state. Only root may enter it.
     pub data_dir: PathBuf,
-    /// The data of volumes is below this one: it outlives all else.
+    /// The directory for volume data, which outlives all other state.
     pub volumes_dir: PathBuf,
-    /// A short name (letters and digits) for what is global to the machine, so that several daemons on it do not meet.
+    /// A short alphanumeric tag in the names of host-wide resources, so that several daemons on one
+    /// host do not conflict.
     pub tag: String,
-    /// Where images come from.
+    /// The source of images.
     pub images: Arc<dyn ImageSource>,
-    /// Gives containers their network; without it only the modes `host` and `none` work.
+    /// The container network. Without it, only the network modes `host` and `none` work.
     pub network: Option<HostNetwork>,
-    /// The program that is started as shim.
+    /// The command that starts the shim.
     pub shim: ShimCommand,
-    /// How much log of a container is kept.
+    /// The default log rotation limits.
     pub log: LogLimits,
-    /// What containers get that mount docker's socket; without it they get nothing there.
+    /// The Docker API sockets for containers that mount the Docker socket. If `None`, such mounts
+    /// are omitted.
     pub docker: Option<DockerSockets>,
 }
 
-/// How to start the shim: a program that calls [`crate::shim::shim_main`] before anything else when it is given these arguments.
+/// The command that starts the shim. Given these arguments, the program must call
+/// [`crate::shim::shim_main`] before doing anything else.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShimCommand {
-    /// Its file.
+    /// The path of the executable.
     pub program: PathBuf,
-    /// Its arguments.
+    /// The command-line arguments.
     pub args: Vec<OsString>,
 }
 
 impl Default for ShimCommand {
-    /// This very program with the argument `shim`.
+    /// The current executable with the argument `shim`.
     fn default() -> Self {
-        // The link leads to the file that is running, also when another has taken its name since.
+        // `/proc/self/exe` refers to the running binary even if the file has been replaced.
         Self { program: PathBuf::from("/proc/self/exe"), args: vec!["shim".into()] }
     }
 }
@@ -54,25 +57,28 @@ impl Default for ShimCommand {
 /// An image whose layers are unpacked on this host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocalImage {
-    /// Names it for [`ImageSource::hold`].
+    /// The image ID, as accepted by [`ImageSource::hold`].
     pub id: String,
-    /// What it says of how to run it.
+    /// The image's defaults for running a container.
     pub settings: ImageSettings,
-    /// Directories of its layers, lowest first. They stay while a container uses them.
+    /// The layer directories, lowest first. They are not removed while a container uses them.
     pub layers: Vec<PathBuf>,
-    /// What is in its anonymous volumes, by their targets; others have a folder of their own.
+    /// The contents of anonymous volumes, by mount target. Volumes that are not listed get their
+    /// own directory.
     pub trees: BTreeMap<String, Tree>,
 }
 
-/// Where the runtime finds images.
+/// Provides images to the runtime.
 #[async_trait]
 pub trait ImageSource: Send + Sync {
-    /// The image of a reference, fetched where it is missing, and the promise that it stays.
+    /// Returns the image for a reference, pulling it if necessary, and a lease that protects it
+    /// from removal.
     ///
     /// # Errors
-    /// [`RuntimeError::Image`] with the true cause.
+    /// Returns [`RuntimeError::Image`] with the underlying cause.
     async fn ensure(&self, reference: &str) -> Result<(LocalImage, ImageHold), RuntimeError>;
 
-    /// Keeps an image on the host for as long as the result lives; none when it is not here.
+    /// Returns a lease that protects an image from removal until it is dropped, or `None` if the
+    /// image is not on this host.
     fn hold(&self, id: &str) -> Option<ImageHold>;
 }

@@ -1,5 +1,5 @@
-//! Connects to a port of a container as a program in it would: what listens on its loopback alone is reached too, and no rule of the host stands
-//! between.
+//! Connects to a container's port from inside its network namespace. This reaches servers that
+//! listen only on loopback, and the host's firewall rules do not apply.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -14,20 +14,20 @@ use super::exec::running;
 use super::{Shared, failed};
 use crate::RuntimeError;
 
-/// How long the container may take to answer.
+/// The timeout of one connection attempt.
 const ANSWER: Duration = Duration::from_secs(5);
 
 pub(super) async fn connect(shared: &Shared, task: TaskId, port: u16) -> Result<tokio::net::TcpStream, RuntimeError> {
     let container = shared.find(task)?;
-    let process = running(shared, task)?.init.open().ok_or_else(|| RuntimeError::Rejected("the container has ended".to_owned()))?;
+    let process = running(shared, task)?.init.open().ok_or_else(|| RuntimeError::Rejected("the container has exited".to_owned()))?;
     let own = container.record.address.as_ref().and_then(|address| address.parse().ok());
     let addresses: Vec<SocketAddr> = [Some(Ipv4Addr::LOCALHOST), own].into_iter().flatten().map(|address| (address, port).into()).collect();
     let (sender, connected) = oneshot::channel();
-    // A thread of its own, for it never leaves the network that it enters.
+    // Use a dedicated thread, because it never leaves the container's network namespace.
     let enter = move || drop(sender.send(enter(&process, &addresses)));
-    std::thread::Builder::new().name("connect".to_owned()).spawn(enter).map_err(failed("make a thread"))?;
-    let stream = connected.await.map_err(failed("hear of the connection"))?;
-    let stream = stream.map_err(|error| RuntimeError::Rejected(format!("nothing answers at port {port} in the container: {error}")))?;
+    std::thread::Builder::new().name("connect".to_owned()).spawn(enter).map_err(failed("spawn a thread"))?;
+    let stream = connected.await.map_err(failed("get the result of the connection attempt"))?;
+    let stream = stream.map_err(|error| RuntimeError::Rejected(format!("cannot connect to port {port} in the container: {error}")))?;
     stream.set_nonblocking(true).and_then(|()| tokio::net::TcpStream::from_std(stream)).map_err(failed("use the connection"))
 }
 

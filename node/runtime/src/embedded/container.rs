@@ -1,4 +1,4 @@
-//! One container as the agent knows it.
+//! The agent's in-memory state of one container.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -8,20 +8,20 @@ use tokio::sync::watch;
 use crate::ImageHold;
 use crate::record::{Exit, Folder, Record, Started};
 
-/// A container that was prepared, now or by an earlier agent.
+/// A container that was prepared by this agent or a previous one.
 pub(super) struct Container {
     pub(super) folder: Folder,
     pub(super) record: Record,
-    /// The current observation; the receivers of the channel are those who wait for the end.
+    /// The current status. Tasks that wait for the exit subscribe to this channel.
     observed: watch::Sender<Observed>,
     life: Mutex<Life>,
-    /// Held by the probe that runs.
+    /// Held while a probe runs.
     pub(super) probing: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Default)]
 struct Life {
-    /// The image stays until the container has ended: it never starts again.
+    /// The image lease. It is released on exit, because the container never starts again.
     image: Option<ImageHold>,
     started: Option<Started>,
     start_error: Option<String>,
@@ -29,7 +29,7 @@ struct Life {
 }
 
 impl Container {
-    /// A container that is prepared and not started.
+    /// Creates a container in the `Prepared` phase.
     pub(super) fn prepared(folder: Folder, record: Record, image: Option<ImageHold>) -> Self {
         let container = ContainerStatus {
             address: record.address.clone(),
@@ -58,7 +58,7 @@ impl Container {
         self.life().started.clone()
     }
 
-    /// It runs; the keeper may be another one than before.
+    /// Marks the container as running. Also called when a new monitor has adopted it.
     pub(super) fn set_running(&self, started: &Started) {
         self.life().started = Some(started.clone());
         self.observed.send_modify(|observed| {
@@ -68,7 +68,7 @@ impl Container {
         });
     }
 
-    /// It ended.
+    /// Marks the container as exited.
     pub(super) fn set_exited(&self, exit: &Exit) {
         let image = self.life().image.take();
         drop(image);
@@ -84,24 +84,25 @@ impl Container {
         });
     }
 
-    /// The program did not start; the error goes with whatever end is seen.
+    /// Records why the command failed to start. The error is reported with the container's exit.
     pub(super) fn set_start_error(&self, reason: &str) {
         self.life().start_error = Some(reason.to_owned());
     }
 
-    /// Says something of a container that is otherwise as it was.
+    /// Reports an error without changing the container's phase.
     pub(super) fn set_error(&self, error: String) {
         self.observed.send_modify(|observed| observed.error = Some(error));
     }
 
-    /// Whether this is the first call: only one stop runs at a time.
+    /// Marks the container as stopping. Returns true only on the first call, so that only one stop
+    /// runs.
     pub(super) fn begin_stop(&self) -> bool {
         !std::mem::replace(&mut self.life().stopping, true)
     }
 
-    /// Waits until it has ended.
+    /// Waits until the container has exited.
     pub(super) async fn ended(&self) {
-        // The sender lives in `self`, so the wait cannot fail.
+        // `self` owns the sender, so the wait cannot fail.
         let _ = self.observed.subscribe().wait_for(|observed| observed.phase == ContainerPhase::Exited).await;
     }
 

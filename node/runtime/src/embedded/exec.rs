@@ -1,4 +1,4 @@
-//! Runs what a user asked for inside a container, through the shim.
+//! Runs commands and file copies inside a container, through the shim.
 
 use std::io;
 
@@ -13,7 +13,7 @@ use crate::exec::{Exec, Execution};
 use crate::record::Started;
 use crate::shim::message::{MAX_REQUEST, Reply, Request, Verb};
 
-/// Starts a process in a container. It holds up no other verb.
+/// Starts a process in a container. It does not block other operations on the container.
 pub(super) fn exec(shared: &Shared, task: TaskId, exec: Exec) -> Result<Execution, RuntimeError> {
     let started = running(shared, task)?;
     let streams = match exec.terminal {
@@ -24,28 +24,28 @@ pub(super) fn exec(shared: &Shared, task: TaskId, exec: Exec) -> Result<Executio
     put(shared, task, Verb::Exec(exec), streams)
 }
 
-/// Starts what copies files.
+/// Starts a file copy in a running container.
 pub(super) fn copy(shared: &Shared, task: TaskId, copy: Copy) -> Result<Execution, RuntimeError> {
     running(shared, task)?;
     put(shared, task, Verb::Copy(copy), Streams::pipes())
 }
 
-/// What is known of a container's process, while it runs.
+/// Returns the container's processes, or an error if it is not running.
 pub(super) fn running(shared: &Shared, task: TaskId) -> Result<Started, RuntimeError> {
     let container = shared.find(task)?;
     let started = container.started().filter(|_| container.phase() == ContainerPhase::Running);
-    started.ok_or_else(|| RuntimeError::Rejected("the container does not run".to_owned()))
+    started.ok_or_else(|| RuntimeError::Rejected("the container is not running".to_owned()))
 }
 
 pub(super) fn put(shared: &Shared, task: TaskId, verb: Verb, streams: io::Result<Streams>) -> Result<Execution, RuntimeError> {
-    let Streams { input, output, errors, control, theirs } = streams.map_err(failed("connect the process"))?;
+    let Streams { input, output, errors, control, theirs } = streams.map_err(failed("create the streams of the process"))?;
     let request = Request { verb, dir: shared.folder(task).0 };
     check_size(&request)?;
-    let reply = shared.spawner.put(&request, &theirs).map_err(failed("reach the shim"))?;
-    let ended = reply.map(|reply| match reply.map_err(failed("hear of the process"))? {
+    let reply = shared.spawner.put(&request, &theirs).map_err(failed("contact the shim"))?;
+    let ended = reply.map(|reply| match reply.map_err(failed("get the exit status of the process"))? {
         Some(Reply::Executed(code)) => Ok(code),
         Some(Reply::Failed(reason) | Reply::Rejected(reason)) => Err(RuntimeError::Rejected(reason)),
-        Some(Reply::Started(_) | Reply::Probed(_)) | None => Err(RuntimeError::Failed("what attends the process was killed".to_owned())),
+        Some(Reply::Started(_) | Reply::Probed(_)) | None => Err(RuntimeError::Failed("the shim process that supervised the command was killed".to_owned())),
     });
     Ok(Execution { input, output, errors, control, ended: ended.boxed() })
 }
@@ -56,5 +56,5 @@ fn check_size(request: &Request) -> Result<(), RuntimeError> {
         return Ok(());
     }
     let most = MAX_REQUEST >> 10;
-    Err(RuntimeError::Rejected(format!("the command and its variables have {bytes} bytes: at most {most} KiB are taken; give it a file")))
+    Err(RuntimeError::Rejected(format!("the command and its environment are too large ({bytes} bytes; the limit is {most} KiB): pass the data in a file")))
 }

@@ -1,5 +1,5 @@
-//! The three files that a container finds in its `/etc` and that are written for it: hosts, hostname, resolv.conf. Texts are made by pure
-//! functions.
+//! Generates a container's `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf`. The contents are
+//! built by pure functions.
 
 use std::fmt::Write as _;
 use std::io;
@@ -11,7 +11,8 @@ use cluster_types::{ContainerSpec, HOST_GATEWAY, NetworkMode};
 use crate::ContainerConfig;
 use crate::record::{Folder, Record};
 
-/// Writes them into the container's folder. `host` is where it reaches its host.
+/// Writes the three files to the container's directory. `host` is the host's address as seen from
+/// the container.
 pub(super) fn write(folder: &Folder, record: &Record, host: Option<Ipv4Addr>) -> io::Result<()> {
     let spec = &record.config.spec.container;
     let (base, names, host) = match &record.config.spec.network {
@@ -26,11 +27,12 @@ pub(super) fn write(folder: &Folder, record: &Record, host: Option<Ipv4Addr>) ->
     std::fs::write(folder.resolv_conf(), names)
 }
 
-/// What every host file begins with, as docker writes it.
+/// The default entries of `/etc/hosts`, the same as Docker's.
 const LOCAL_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\nfe00::0\tip6-localnet\nff00::0\tip6-mcastprefix\n\
                            ff02::1\tip6-allnodes\nff02::2\tip6-allrouters\n";
 
-/// The container's own name stands for its address in each of its networks, the first one before the others.
+/// Appends the spec's extra hosts, then maps the container's hostname to its address in each
+/// network, in network order.
 fn hosts(mut text: String, config: &ContainerConfig, hostname: &str, host: Option<Ipv4Addr>) -> String {
     if !text.is_empty() && !text.ends_with('\n') {
         text.push('\n');
@@ -42,7 +44,7 @@ fn hosts(mut text: String, config: &ContainerConfig, hostname: &str, host: Optio
             let _ = writeln!(text, "{address}\t{name}");
         }
     }
-    // As in docker, the whole name comes first.
+    // As in Docker, the fully qualified name comes first.
     let whole = config.spec.container.domain.as_ref().map(|domain| format!("{hostname}.{domain} ")).unwrap_or_default();
     for has in &config.addresses {
         let _ = writeln!(text, "{}\t{whole}{hostname}", has.address);
@@ -50,8 +52,9 @@ fn hosts(mut text: String, config: &ContainerConfig, hostname: &str, host: Optio
     text
 }
 
-/// The node's DNS server resolves the cluster's names and forwards all others. With `ndots:0` a name is tried as it is
-/// before any search domain, so the cluster's names are not sent elsewhere.
+/// Returns the resolv.conf for a container in a cluster network. The node's DNS server resolves the
+/// cluster's names and forwards all others. With `ndots:0` a name is tried before any search domain
+/// is appended, so the cluster's names are not sent to external servers.
 fn node_names(spec: &ContainerSpec, host_resolv_conf: &str) -> String {
     let search = if spec.dns_search.is_empty() { search_domains(host_resolv_conf) } else { spec.dns_search.join(" ") };
     let has_dots = spec.dns_options.iter().any(|option| option.starts_with("ndots:"));
@@ -60,8 +63,9 @@ fn node_names(spec: &ContainerSpec, host_resolv_conf: &str) -> String {
     format!("nameserver {RESOLVER}\noptions {}\nsearch {search}\n", options.join(" "))
 }
 
-/// The search domains of a resolv.conf, in which the last `search` or `domain` line applies. Without any the result is `.`,
-/// because resolvers would otherwise derive a domain from a host name such as `web.3`.
+/// Returns the search domains of a resolv.conf, in which the last `search` or `domain` line
+/// applies. Without any the result is `.`, because resolvers would otherwise derive a domain from a
+/// hostname such as `web.3`.
 fn search_domains(resolv_conf: &str) -> String {
     let domains = |line: &str| {
         let mut words = line.split(['#', ';']).next()?.split_whitespace();
@@ -74,14 +78,16 @@ fn resolvers() -> String {
     std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default()
 }
 
-/// Whom a container asks that is in no network of the cluster: as its host does, but for what the spec says.
+/// Returns the resolv.conf for a container outside the cluster's networks: the host's file with the
+/// spec's overrides.
 fn world_names(spec: &ContainerSpec, hosts: &str) -> String {
     let given = [
         ("nameserver", spec.dns.clone()),
         ("search", Some(spec.dns_search.join(" ")).filter(|search| !search.is_empty()).into_iter().collect()),
         ("options", Some(spec.dns_options.join(" ")).filter(|options| !options.is_empty()).into_iter().collect()),
     ];
-    // Name servers of one's own know nothing of the host's domains.
+    // Custom DNS servers replace the whole file, because the host's search domains do not apply to
+    // them.
     let is_kept = |line: &&str| {
         let word = line.split_whitespace().next().unwrap_or_default();
         spec.dns.is_empty() && given.iter().all(|(key, lines)| lines.is_empty() || *key != word && !(*key == "search" && word == "domain"))

@@ -1,5 +1,5 @@
-//! Holds a container where it is while somebody reads what it has written. It goes on when that is done, also when the daemon ends before: the next
-//! one lets go of what it finds.
+//! Freezes a container while its writable layer is read. The container is thawed afterwards; if the
+//! daemon exits first, the next daemon thaws it at startup.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,22 +13,22 @@ use crate::RuntimeError;
 use crate::cgroup::Freezer;
 use crate::record::Record;
 
-/// How often, and after what time each, it is looked whether all processes stand still.
+/// How many times, and at what interval, to check whether all processes are frozen.
 const TRIES: u32 = 1_000;
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// A container that stands still until this is dropped.
+/// A guard that keeps a container frozen until it is dropped.
 #[derive(Debug)]
 pub struct Frozen {
     written: PathBuf,
-    /// None for one that goes on.
+    /// `None` if the container was not frozen.
     freezer: Option<Freezer>,
-    /// A check that is held too would count as one that takes too long.
+    /// Blocks probes, which would time out in a frozen container.
     _no_check: Option<OwnedMutexGuard<()>>,
 }
 
 impl Frozen {
-    /// The folder with what it has written outside of its mounts, on top of its image's layers.
+    /// Returns the overlay upper directory, which holds the container's writes outside of mounts.
     #[must_use]
     pub fn written(&self) -> &Path {
         &self.written
@@ -38,30 +38,31 @@ impl Frozen {
 impl Drop for Frozen {
     fn drop(&mut self) {
         if let Some(Err(error)) = self.freezer.as_ref().map(|freezer| freezer.hold(false)) {
-            // Then it has ended.
-            tracing::debug!(%error, "a container could not be let go");
+            // This happens if the container has exited.
+            tracing::debug!(%error, "failed to thaw a container");
         }
     }
 }
 
 impl EmbeddedRuntime {
-    /// What a container was started from.
+    /// Returns the record that a container was started from.
     ///
     /// # Errors
-    /// [`RuntimeError::Missing`].
+    /// Returns [`RuntimeError::Missing`] if there is no such container.
     pub fn record(&self, task: TaskId) -> Result<Record, RuntimeError> {
         Ok(self.shared.find(task)?.record.clone())
     }
 
-    /// Gives what a running container has written, and holds it there unless it is to go on. Its checks wait meanwhile.
+    /// Gives access to a container's writable layer. Unless `goes_on` is set, a running container
+    /// is frozen and its probes are delayed until the result is dropped.
     ///
     /// # Errors
-    /// When that of a task does not run, or its processes do not stand still.
+    /// Fails if a task's container is not running, or if its processes cannot be frozen.
     pub async fn freeze(&self, task: TaskId, goes_on: bool) -> Result<Frozen, RuntimeError> {
         let container = self.shared.find(task)?;
         let runs = container.phase() == ContainerPhase::Running;
         if !runs && !container.is_standalone() {
-            return Err(RuntimeError::Failed("the container does not run".to_owned()));
+            return Err(RuntimeError::Failed("the container is not running".to_owned()));
         }
         let written = container.folder.upper();
         if goes_on || !runs {
@@ -70,7 +71,7 @@ impl EmbeddedRuntime {
         }
         let no_check = Arc::clone(&container.probing).lock_owned().await;
         let freezer = self.shared.layout.freezer(&container.record.cgroup);
-        let freezer = freezer.ok_or_else(|| RuntimeError::Failed("this host cannot pause containers".to_owned()))?;
+        let freezer = freezer.ok_or_else(|| RuntimeError::Failed("cannot pause the container: this host has no cgroup freezer".to_owned()))?;
         let frozen = Frozen { written, freezer: Some(freezer.clone()), _no_check: Some(no_check) };
         let mut is_still = freezer.hold(true).map(|()| false);
         for _ in 0..TRIES {
@@ -78,12 +79,12 @@ impl EmbeddedRuntime {
             match &is_still {
                 Ok(true) => return Ok(frozen),
                 Ok(false) => {}
-                // Its group has just gone with its last process.
+                // The last process has just exited and the cgroup was removed.
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound && container.is_standalone() => return Ok(frozen),
                 Err(error) => return Err(failed("pause the container")(error)),
             }
             tokio::time::sleep(PAUSE).await;
         }
-        Err(RuntimeError::Failed("the container's processes do not stand still: one may wait for a disk".to_owned()))
+        Err(RuntimeError::Failed("timed out pausing the container: a process may be blocked on disk I/O".to_owned()))
     }
 }

@@ -1,4 +1,4 @@
-//! What containers and volumes take of the host's disk.
+//! Measures the disk usage of containers and volumes.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,14 +11,16 @@ use cluster_types::ContainerPhase;
 use super::{EmbeddedRuntime, failed};
 use crate::{RuntimeError, disk, spec};
 
-/// How long all are counted together. Somebody waits for it, and what is counted by then is told.
+/// The time limit for the whole measurement. A client is waiting, so partial sizes are reported
+/// after that.
 const COUNTING: Duration = Duration::from_secs(10);
 
 impl EmbeddedRuntime {
-    /// The containers, with all that goes when they go, and the volumes that containers of this host may have again.
+    /// Returns the disk usage of the containers, including everything that is removed with them,
+    /// and of the volumes on this host.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on an I/O error.
     pub async fn holdings(&self) -> Result<(Holdings, Holdings), RuntimeError> {
         let (containers, used) = self.containers();
         let volumes = self.shared.config.volumes_dir.clone();
@@ -28,7 +30,8 @@ impl EmbeddedRuntime {
             let mut found = Vec::new();
             for entry in fs::read_dir(&volumes)? {
                 let entry = entry?;
-                // What is on its way in or out has a name that no volume can have.
+                // Skip directories that are being imported or deleted. Their names are not valid
+                // volume names.
                 if let Some(name) = entry.file_name().to_str().filter(|name| spec::is_volume_name(name)) {
                     found.push((entry.path(), Holding { name: name.to_owned(), is_used: used.contains(name), ..Holding::default() }));
                 }
@@ -38,10 +41,11 @@ impl EmbeddedRuntime {
             Ok::<_, std::io::Error>((of(containers), of(found)))
         };
         let counted = tokio::task::spawn_blocking(count).await.unwrap_or_else(|error| Err(std::io::Error::other(error)));
-        counted.map_err(failed("count what is on the disk"))
+        counted.map_err(failed("measure disk usage"))
     }
 
-    /// Their folders, and the volumes that those use which have not ended.
+    /// Returns the containers' directories, and the names of the volumes used by containers that
+    /// have not exited.
     fn containers(&self) -> (Vec<(PathBuf, Holding)>, BTreeSet<String>) {
         let (mut found, mut volumes) = (Vec::new(), BTreeSet::new());
         for (task, container) in &*self.shared.map() {

@@ -1,21 +1,23 @@
-//! Puts a file in memory into huge pages. A fork maps the shim's code anew as it runs, and the kernel does that for a part of a huge page as
-//! fast as for one small page. Called by the spawner's owner.
+//! Moves the in-memory copy of the shim binary into huge pages. Each forked process faults in the
+//! shim's code again, and the kernel maps a range of a huge page as quickly as one small page.
+//! Called by the agent's spawner client.
 
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 
 use libc::{MAP_ANONYMOUS, MAP_FAILED, MAP_FIXED, MAP_PRIVATE, PROT_NONE, PROT_READ};
 
-/// `MADV_COLLAPSE`, of Linux 6.1.
+/// Available since Linux 6.1.
 const COLLAPSE: libc::c_int = 25;
 
-/// What the file holds stays as it is, also when this fails.
+/// Collapses the file into huge pages. Its contents are unchanged, even on failure.
 pub(super) fn collapse(file: &OwnedFd) -> io::Result<()> {
     let length = usize::try_from(rustix::fs::fstat(file)?.st_size).map_err(io::Error::other)?;
-    // With 64 KiB pages a huge page has 512 MiB, which is larger than the binary.
+    // With 64 KiB pages a huge page is 512 MiB, which is larger than the binary.
     let Some(huge_page) = crate::page::huge_size().filter(|size| *size <= length) else { return Ok(()) };
-    // SAFETY: the file is mapped within room that the kernel has just given, nothing reads it there, and the room is given back.
-    #[expect(unsafe_code, reason = "mmap has no safe form")]
+    // SAFETY: the file is mapped inside a range that was just reserved, nothing reads the mapping,
+    // and the range is unmapped afterwards.
+    #[expect(unsafe_code, reason = "mmap has no safe wrapper")]
     unsafe {
         let room = libc::mmap(std::ptr::null_mut(), length + huge_page, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
         if room == MAP_FAILED {
@@ -38,7 +40,7 @@ mod tests {
 
     use super::*;
 
-    /// Whether the kernel has huge pages to give is not ours to say.
+    /// The result is ignored, because the kernel may have no huge pages available.
     #[test]
     fn a_file_holds_the_same_afterwards() {
         let content: Vec<u8> = (0..251).cycle().take((4 << 20) + 5).collect();

@@ -1,4 +1,4 @@
-//! The node's image store as the runtime sees it.
+//! Implements the runtime's `ImageSource` for the node's image store.
 
 use async_trait::async_trait;
 use cluster_image::{Image, ImageStore};

@@ -1,7 +1,8 @@
-//! Passes the data of a container's own volume on to the anonymous volume that replaces it.
+//! Migrates the data of a container's private volume to the anonymous volume that replaces it.
 //!
-//! A stack's service may have been started before its unnamed volumes were given names. Its containers then hold that data in their own
-//! directories. The first container that has the named volume takes the data of its predecessor, which has ended by then.
+//! A stack's service may have been started before its unnamed volumes were given names. Its
+//! containers then hold that data in their own directories. The first container that uses the named
+//! volume takes over the data of its predecessor, which has exited by then.
 
 use std::fs::{self, File};
 use std::io;
@@ -16,7 +17,8 @@ use crate::record::private_dir;
 use crate::shim::copy_volume;
 use crate::{RuntimeError, spec};
 
-/// Fills each anonymous volume of `container` that has no data yet from the last container of the same replica.
+/// Fills each anonymous volume of `container` that has no data yet from the last container of the
+/// same replica.
 pub(super) async fn volumes(shared: &Shared, container: &Container) -> Result<(), RuntimeError> {
     for mount in &container.record.config.spec.container.mounts {
         let MountKind::Volume(volume) = &mount.kind else { continue };
@@ -27,16 +29,16 @@ pub(super) async fn volumes(shared: &Shared, container: &Container) -> Result<()
         let Some(old) = predecessor(shared, container) else { continue };
         let Some(data) = own_data(&old, &mount.target) else { continue };
         if old.phase() == ContainerPhase::Running {
-            return Err(RuntimeError::Failed(format!("the previous container still runs, and has the data for volume {}", volume.name)));
+            return Err(RuntimeError::Failed(format!("the previous container is still running and holds the data for volume {}", volume.name)));
         }
-        tracing::info!(volume = volume.name, "the volume takes over the data of the previous container");
+        tracing::info!(volume = volume.name, "moving the previous container's data into the volume");
         let moved = tokio::task::spawn_blocking(move || take_over(&data, &directory)).await.unwrap_or_else(|error| Err(error.into()));
-        moved.map_err(failed("take over the data of the previous container"))?;
+        moved.map_err(failed("move the previous container's data into the volume"))?;
     }
     Ok(())
 }
 
-/// The container of the same replica that ran last.
+/// Returns the most recently run container of the same replica.
 fn predecessor(shared: &Shared, container: &Container) -> Option<Arc<Container>> {
     let config = &container.record.config;
     let containers = shared.map();
@@ -45,7 +47,7 @@ fn predecessor(shared: &Shared, container: &Container) -> Option<Arc<Container>>
     siblings.filter(|other| other.phase() != ContainerPhase::Prepared).max_by_key(|other| other.observed().at).cloned()
 }
 
-/// The directory of the unnamed volume that a container had at `target`.
+/// Returns the directory of the unnamed volume that a container had at `target`.
 fn own_data(container: &Container, target: &str) -> Option<PathBuf> {
     let mounts = spec::wanted_mounts(&container.record);
     let mut volumes = mounts.iter().filter(|mount| matches!(mount.kind, MountKind::Volume(_)));
@@ -53,7 +55,7 @@ fn own_data(container: &Container, target: &str) -> Option<PathBuf> {
     Some(container.folder.own_volumes().join(place.to_string()).join("data")).filter(|data| data.is_dir())
 }
 
-/// Moves `data` into a volume's directory. The volume has either all of the data or none of it, also after a loss of power.
+/// Moves `data` into a volume's directory atomically, even across a power loss.
 fn take_over(data: &Path, directory: &Path) -> io::Result<()> {
     private_dir(directory)?;
     let (whole, next) = (directory.join("data"), directory.join("next"));

@@ -1,4 +1,5 @@
-//! Ends what was left by runtimes that nobody opens again, such as those of builds whose daemon was killed.
+//! Kills the containers of runtimes that will never be reopened, such as those of builds whose
+//! daemon was killed.
 
 use std::collections::BTreeSet;
 
@@ -7,10 +8,11 @@ use super::remove::remove_group;
 use crate::RuntimeError;
 use crate::cgroup::{Layout, scope};
 
-/// Kills every process of the runtimes whose tags are this text and a number. None of them may be open.
+/// Kills every process of the runtimes whose tag is the prefix `front` followed by a number. None
+/// of those runtimes may be open.
 ///
 /// # Errors
-/// Without control groups.
+/// Fails if cgroups are unavailable.
 pub async fn end_left(front: &str) -> Result<(), RuntimeError> {
     let layout = Layout::detect().map_err(failed("read /sys/fs/cgroup"))?;
     let front = format!("cluster-{front}");
@@ -23,10 +25,10 @@ pub async fn end_left(front: &str) -> Result<(), RuntimeError> {
         left.extend(names.filter(|name| is_left(name)).map(|name| format!("{base}/{name}")));
     }
     for group in left {
-        tracing::info!(group, "ending what was left running");
+        tracing::info!(group, "killing orphaned containers");
         layout.kill(&group);
         if let Err(error) = remove_group(&layout, &group).await {
-            tracing::warn!(%error, group, "the control group could not be removed");
+            tracing::warn!(%error, group, "failed to remove the cgroup");
         }
     }
     Ok(())

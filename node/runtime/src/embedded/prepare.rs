@@ -1,4 +1,5 @@
-//! Makes everything of a container but its processes: image, network, folder. What was made is taken back when a step fails.
+//! Prepares everything that a container needs before it starts: its image, network and directory. A
+//! failed step rolls back the earlier ones.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -13,7 +14,7 @@ use super::{Shared, failed, files};
 use crate::record::{self, Record, private_dir};
 use crate::{ContainerConfig, ImageHold, RuntimeError, docker_socket, grant};
 
-/// Prepares a container; one that is prepared, runs or ended stays as it is.
+/// Prepares a container. Does nothing if it already exists.
 pub(super) async fn prepare(shared: &Arc<Shared>, config: &ContainerConfig) -> Result<(), RuntimeError> {
     if shared.map().contains_key(&config.task) {
         return Ok(());
@@ -21,13 +22,13 @@ pub(super) async fn prepare(shared: &Arc<Shared>, config: &ContainerConfig) -> R
     let (record, hold) = gather(shared, config).await?;
     if let Err(error) = write_folder(shared, &record) {
         super::remove::discard(shared, config.task).await?;
-        return Err(failed("write the container's folder")(error));
+        return Err(failed("write the container's directory")(error));
     }
     enter(shared, record, hold);
     Ok(())
 }
 
-/// Gets a container its image, its devices and its network.
+/// Acquires a container's image, devices and network.
 pub(super) async fn gather(shared: &Shared, config: &ContainerConfig) -> Result<(Record, ImageHold), RuntimeError> {
     let (image, hold) = shared.config.images.ensure(&config.spec.container.image).await?;
     let cdi_dirs = grant::CDI_DIRS.map(Path::new);
@@ -38,14 +39,14 @@ pub(super) async fn gather(shared: &Shared, config: &ContainerConfig) -> Result<
     Ok((Record { edits, docker_socket, ..record(shared, config, image, attachment) }, hold))
 }
 
-/// From here on it is known as prepared.
+/// Adds the container to the table in the `Prepared` phase and notifies subscribers.
 pub(super) fn enter(shared: &Shared, record: Record, hold: ImageHold) {
     let task = record.config.task;
     shared.map().insert(task, Arc::new(Container::prepared(shared.folder(task), record, Some(hold))));
     shared.tell(task);
 }
 
-/// Everything that a start will need.
+/// Builds the record from which the container is started.
 pub(super) fn record(shared: &Shared, config: &ContainerConfig, image: LocalImage, attachment: Option<Attachment>) -> Record {
     let container = &config.spec.container;
     let addresses = attachment.as_ref().map(|attachment| attachment.addresses.clone()).unwrap_or_default();
@@ -82,7 +83,7 @@ async fn attach(shared: &Shared, config: &ContainerConfig) -> Result<Option<Atta
             Err(RuntimeError::Rejected("this daemon has no container network; use `host` or `none`".to_owned()))
         }
         (NetworkMode::Default, Some(_)) if config.addresses.is_empty() => {
-            Err(RuntimeError::Rejected("the managers gave this task no address in its networks, which is a defect of theirs".to_owned()))
+            Err(RuntimeError::Rejected("the managers assigned this task no network address; this is a bug".to_owned()))
         }
         (NetworkMode::Default, Some(network)) => network
             .attach(config.task, &config.addresses, &config.ports, &name_servers(config))
@@ -92,18 +93,19 @@ async fn attach(shared: &Shared, config: &ContainerConfig) -> Result<Option<Atta
     }
 }
 
-/// The network of the container beside it, with its addresses. Its ports stay its own.
+/// Returns the network namespace and addresses of the network parent. The parent's ports are not
+/// included.
 fn share(shared: &Shared, config: &ContainerConfig, name: &str) -> Result<Attachment, RuntimeError> {
     let other = config.beside.and_then(|task| shared.map().get(&task).cloned());
     let other = other.filter(|other| other.phase() == ContainerPhase::Running);
     let record = other.as_ref().map(|other| &other.record);
     let (record, netns) = record
         .and_then(|record| Some((record, record.netns.clone()?)))
-        .ok_or_else(|| RuntimeError::Failed(format!("the container of {name} whose network it shares does not run here any more")))?;
+        .ok_or_else(|| RuntimeError::Failed(format!("cannot share the network of {name}: its container is no longer running on this node")))?;
     Ok(Attachment { netns, addresses: record.config.addresses.clone(), ports: Vec::new(), name_servers: Vec::new() })
 }
 
-/// What the service was given with `--dns`. Validation lets addresses pass alone.
+/// Returns the DNS servers from `--dns`. Validation ensures that they are IP addresses.
 fn name_servers(config: &ContainerConfig) -> Vec<IpAddr> {
     config.spec.container.dns.iter().filter_map(|server| server.parse().ok()).collect()
 }
@@ -113,11 +115,11 @@ pub(super) fn write_folder(shared: &Shared, record: &Record) -> std::io::Result<
     private_dir(&folder.0)?;
     let host = shared.config.network.as_ref().and_then(HostNetwork::host_address);
     files::write(&folder, record, host)?;
-    // Last: a folder without it is debris of an agent that died here.
+    // Write the record last. A directory without one was left by an agent that crashed here.
     record::save(&folder.container(), record, record.config.is_lasting())
 }
 
-/// `web.3` and the task's short id, in characters that a group's name may have.
+/// Returns the cgroup name: the sanitized container name and the task's short ID.
 fn group_name(config: &ContainerConfig) -> String {
     let plain = |c: char| if c.is_ascii_alphanumeric() || c == '_' { c } else { '-' };
     let name: String = config.name.chars().take(64).map(plain).collect();
@@ -129,7 +131,7 @@ fn hostname(config: &ContainerConfig) -> String {
     let is_hosts = config.spec.network == NetworkMode::Host || config.spec.container.isolation.has(Common::Uts);
     given.unwrap_or_else(|| match is_hosts {
         true => rustix::system::uname().nodename().to_string_lossy().into_owned(),
-        // A host name has 64 characters at most (`HOST_NAME_MAX`).
+        // A hostname is limited to 64 bytes (`HOST_NAME_MAX`).
         false => config.name.chars().take(63).collect(),
     })
 }

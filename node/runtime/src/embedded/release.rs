@@ -1,6 +1,7 @@
-//! Gives back at a container's end what another may be given once that end is known: its addresses and host ports. Its log stays.
+//! Releases the addresses and host ports of an exited container. Its log is kept.
 //!
-//! Called by whoever notices an end, before it is told: the managers may give the address away as soon as they hear of it.
+//! This must happen before the exit is reported, because the managers may reassign the address as
+//! soon as they learn of the exit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +13,11 @@ use super::Shared;
 use super::container::Container;
 use crate::record::Exit;
 
-/// How long the network may take. An end that nobody hears of would be worse than an address that is still in use.
+/// How long to wait for the network detach. An unreported exit would be worse than an address that
+/// is still in use.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The container has ended: from here on everybody may know.
+/// Releases the container's network, then marks it as exited.
 pub(super) async fn exited(shared: &Shared, container: &Arc<Container>, exit: &Exit) {
     if container.record.netns.is_some() && container.record.config.beside.is_none() {
         release(shared, container.record.config.task).await;
@@ -25,12 +27,12 @@ pub(super) async fn exited(shared: &Shared, container: &Arc<Container>, exit: &E
 
 async fn release(shared: &Shared, task: TaskId) {
     let Some(network) = shared.config.network.clone() else { return };
-    // It goes on when it takes too long.
+    // Spawn a task so that the detach continues after a timeout.
     let detached = tokio::spawn(async move { network.detach(task).await });
     match timeout(PATIENCE, detached).await {
         Ok(Ok(Ok(()))) => {}
-        Ok(Ok(Err(error))) => tracing::warn!(%error, %task, "the network of a container that has ended could not be taken back"),
-        Ok(Err(error)) => tracing::error!(%error, %task, "taking a container's network back broke off"),
-        Err(_) => tracing::warn!(%task, "the network of a container that has ended is not taken back yet"),
+        Ok(Ok(Err(error))) => tracing::warn!(%error, %task, "failed to detach an exited container from the network"),
+        Ok(Err(error)) => tracing::error!(%error, %task, "the task that detaches a container from the network was aborted"),
+        Err(_) => tracing::warn!(%task, "detaching an exited container from the network is taking too long"),
     }
 }

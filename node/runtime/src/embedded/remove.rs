@@ -1,4 +1,4 @@
-//! Removes every trace of a container: processes, network, control group, files.
+//! Removes a container completely: its processes, network, cgroup and files.
 
 use std::io;
 use std::sync::Arc;
@@ -12,24 +12,26 @@ use super::{Shared, failed, start, stop, watch};
 use crate::RuntimeError;
 use crate::cgroup::Layout;
 
-/// How long a killed container may take to end.
+/// How long to wait for a killed container to exit.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Removes a container. Nothing happens when there is none.
+/// Removes a container. Succeeds if it does not exist.
 pub(super) async fn remove(shared: &Arc<Shared>, task: TaskId) -> Result<(), RuntimeError> {
     let Ok(container) = shared.find(task) else { return discard(shared, task).await };
     end(shared, &container).await?;
-    remove_group(&shared.layout, &container.record.cgroup).await.map_err(failed("remove the control group"))?;
+    remove_group(&shared.layout, &container.record.cgroup).await.map_err(failed("remove the cgroup"))?;
     discard(shared, task).await?;
     let waiting = Arc::clone(shared);
-    tokio::task::spawn_blocking(move || forget(&waiting, task)).await.map_err(failed("forget the container"))?;
+    tokio::task::spawn_blocking(move || forget(&waiting, task)).await.map_err(failed("unregister the container"))?;
     shared.tell(task);
     Ok(())
 }
 
-/// Removes a control group. The kernel gives no sign when the last killed process has left one, so a refusal is tried again for a while.
+/// Removes a cgroup. Failures are retried for a while, because there is no notification when the
+/// last killed process has left it.
 pub(super) async fn remove_group(layout: &Layout, group: &str) -> io::Result<()> {
-    // On a thread that may wait: even to find that it is gone takes a lock, for which the keepers of all that end are in line.
+    // Use a blocking thread: even finding that the cgroup is gone takes a kernel lock, which the
+    // monitors of all exiting containers contend for.
     let remove = async || {
         let (layout, group) = (layout.clone(), group.to_owned());
         tokio::task::spawn_blocking(move || layout.remove(&group)).await?
@@ -43,7 +45,8 @@ pub(super) async fn remove_group(layout: &Layout, group: &str) -> io::Result<()>
     remove().await
 }
 
-/// The last container takes the parent of the control groups with it. The table stays locked meanwhile, so that no start is in between.
+/// Removes the container from the table, and the parent cgroup if it was the last one. The table
+/// stays locked so that no container can start in between.
 fn forget(shared: &Shared, task: TaskId) {
     let mut containers = shared.map();
     containers.remove(&task);
@@ -52,7 +55,7 @@ fn forget(shared: &Shared, task: TaskId) {
     }
 }
 
-/// Kills what runs, and waits until the keeper has written its last.
+/// Kills the container if it is running, and waits for its monitor to exit.
 pub(super) async fn end(shared: &Shared, container: &Container) -> Result<(), RuntimeError> {
     let Some(started) = container.started() else {
         start::settled(&container.folder).await;
@@ -62,16 +65,16 @@ pub(super) async fn end(shared: &Shared, container: &Container) -> Result<(), Ru
         stop::kill(container, &started);
         if timeout(PATIENCE, container.ended()).await.is_err() {
             shared.layout.kill(&container.record.cgroup);
-            return Err(RuntimeError::Failed("the container does not end after SIGKILL; its files are kept until it does".to_owned()));
+            return Err(RuntimeError::Failed("the container did not exit after SIGKILL; its files are kept until it does".to_owned()));
         }
     }
     timeout(PATIENCE, watch::gone(started.keeper))
         .await
-        .map_err(failed("wait for the container's keeper"))?
-        .map_err(failed("watch the keeper"))
+        .map_err(failed("wait for the container monitor"))?
+        .map_err(failed("watch the container monitor"))
 }
 
-/// Takes back the network and the folder of a task, known or not.
+/// Detaches a task's network and removes its directory, whether or not it is in the table.
 pub(super) async fn discard(shared: &Shared, task: TaskId) -> Result<(), RuntimeError> {
     detach(shared, task).await?;
     match tokio::fs::remove_dir_all(shared.folder(task).0).await {

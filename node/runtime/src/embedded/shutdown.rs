@@ -1,4 +1,4 @@
-//! Stops all containers because the host is shutting down.
+//! Stops all containers when the host shuts down.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,13 +12,15 @@ use super::container::Container;
 use super::{Shared, stop};
 use crate::record::{self, Exit};
 
-/// How long a container may take to end after its grace period. One that outlasts SIGKILL must not hold up the host.
+/// How long a container may take to exit after its grace period. A container that survives SIGKILL
+/// must not block the shutdown.
 const KILL_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Sends each running container its stop signal and waits for its exit. No container starts from here on, whatever its restart policy says.
+/// Sends each running container its stop signal and waits for it to exit. No container starts
+/// afterwards, regardless of its restart policy.
 pub(super) async fn stop_all(shared: &Arc<Shared>) {
     shared.is_shutting_down.store(true, Ordering::SeqCst);
-    // A start that is in progress finishes first.
+    // Wait for starts that are in progress.
     drop(shared.launches.write().await);
     let running: Vec<Arc<Container>> =
         shared.map().values().filter(|container| container.phase() == ContainerPhase::Running).cloned().collect();
@@ -30,19 +32,20 @@ async fn stop_one(shared: &Arc<Shared>, container: &Container) {
     let config = &container.record.config;
     // A paused container cannot handle its signal.
     if let Some(Err(error)) = shared.layout.freezer(&container.record.cgroup).map(|freezer| freezer.hold(false)) {
-        tracing::debug!(%error, name = config.name, "a container could not be unpaused");
+        tracing::debug!(%error, name = config.name, "failed to unpause a container");
     }
     let stopped = stop::stop(shared, config.task).is_ok()
         && timeout(config.spec.container.stop_grace.saturating_add(KILL_TIMEOUT), container.ended()).await.is_ok();
     if !stopped {
-        return tracing::warn!(name = config.name, "a container did not stop before the host shuts down");
+        return tracing::warn!(name = config.name, "a container did not stop in time for the host shutdown");
     }
     if let Err(error) = record_reason(container) {
-        tracing::warn!(%error, name = config.name, "the reason for a container's exit could not be recorded");
+        tracing::warn!(%error, name = config.name, "failed to record the reason for a container's exit");
     }
 }
 
-/// A task that exits with 0 here has not finished its work. The reason makes it count as failed after the boot, so that it is restarted.
+/// A task that exits with 0 here has not finished its work. The reason makes it count as failed
+/// after the boot, so that it is restarted.
 fn record_reason(container: &Container) -> std::io::Result<()> {
     let path = container.folder.exit();
     match record::load::<Exit>(&path)?.filter(|_| !container.is_standalone()) {

@@ -1,4 +1,4 @@
-//! The agent's end of the shim: keeps one spawner process running and puts requests to it.
+//! The agent's client for the shim. It keeps one spawner process running and sends requests to it.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -19,20 +19,21 @@ use super::{ShimCommand, huge_pages};
 use crate::cgroup::scope;
 use crate::shim::message::{self, Reply, Request};
 
-/// With this request the program is put into huge pages. That takes a tenth of a second, and is of no use to a host with few containers.
+/// The number of requests after which the binary is moved into huge pages. That takes about 100 ms
+/// and does not pay off on a host with few containers.
 const BUSY: u64 = 20;
 
-/// How often joining the scope is retried, and the pause before each retry.
+/// How many times, and at what interval, joining the scope is retried.
 const SCOPE_RETRIES: usize = 20;
 const SCOPE_PAUSE: Duration = Duration::from_millis(250);
 
-/// Starts keepers on request.
+/// A handle to the spawner process, which starts container monitors on request.
 pub(super) struct Spawner {
-    /// The program, in memory that nobody can write any more.
+    /// The shim binary, in a sealed memfd.
     program: Arc<OwnedFd>,
     args: Vec<std::ffi::OsString>,
     process: Mutex<Option<Process>>,
-    /// How many requests were put.
+    /// The number of requests sent.
     asked: AtomicU64,
 }
 
@@ -41,7 +42,8 @@ struct Process {
     child: Child,
 }
 
-/// Copies that somebody holds. Builds have runtimes of their own beside that of the node, and all run the same program.
+/// The sealed copies that are in use, by path. Builds have their own runtimes, which share the copy
+/// with the node's runtime.
 static COPIES: Mutex<BTreeMap<PathBuf, Weak<OwnedFd>>> = Mutex::new(BTreeMap::new());
 
 fn sealed(program: &Path) -> io::Result<Arc<OwnedFd>> {
@@ -60,12 +62,13 @@ fn sealed(program: &Path) -> io::Result<Arc<OwnedFd>> {
 }
 
 impl Spawner {
-    /// Copies the shim's program. No process is started before it is needed.
+    /// Copies the shim binary into memory. The spawner process is started on first use.
     pub(super) fn new(command: &ShimCommand) -> io::Result<Self> {
         Ok(Self { program: sealed(&command.program)?, args: command.args.clone(), process: Mutex::new(None), asked: AtomicU64::new(0) })
     }
 
-    /// Ensures that the spawner runs in the containers' systemd scope, and thereby that the scope exists.
+    /// Ensures that the spawner runs in the containers' systemd scope, and thereby that the scope
+    /// exists.
     pub(super) async fn join_scope(&self) -> io::Result<()> {
         static JOINING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
         let attempt = async || {
@@ -82,7 +85,7 @@ impl Spawner {
         attempt().await
     }
 
-    /// The PID of the spawner, which is started if it is not running.
+    /// Returns the PID of the spawner, starting it if necessary.
     fn pid(&self) -> io::Result<u32> {
         let mut process = self.process.lock().unwrap_or_else(PoisonError::into_inner);
         process.take_if(|running| !matches!(running.child.try_wait(), Ok(None)));
@@ -90,12 +93,13 @@ impl Spawner {
         Ok(process.insert(running).child.id())
     }
 
-    /// Puts a request and waits for the answer; none when the shim died over it.
+    /// Sends a request and waits for the reply. Returns `None` if the shim died without replying.
     pub(super) async fn ask(&self, request: &Request, streams: &[OwnedFd]) -> io::Result<Option<Reply>> {
         match self.ask_once(request, streams).await? {
             Some(reply) => Ok(Some(reply)),
-            // A spawner that was killed took the request with it. Nobody works on it any more (they would hold the pipe open), so it may
-            // be put again; the keeper refuses what was done already.
+            // The request was lost with a killed spawner. No process is still handling it, or the
+            // pipe would be open, so it is safe to resend. The monitor rejects a request that was
+            // already carried out.
             None => self.ask_once(request, streams).await,
         }
     }
@@ -104,7 +108,8 @@ impl Spawner {
         self.put(request, streams)?.await
     }
 
-    /// Puts a request with streams. The answer comes when it comes; who drops it wants it no longer.
+    /// Sends a request with streams and returns a future for the reply. Dropping the future cancels
+    /// the request.
     pub(super) fn put(
         &self,
         request: &Request,
@@ -113,7 +118,7 @@ impl Spawner {
         if self.asked.fetch_add(1, Ordering::Relaxed) == BUSY {
             let program = Arc::clone(&self.program);
             tokio::task::spawn_blocking(move || {
-                huge_pages::collapse(&program).inspect_err(|error| tracing::debug!(%error, "no huge pages"))
+                huge_pages::collapse(&program).inspect_err(|error| tracing::debug!(%error, "huge pages are unavailable for the shim binary"))
             });
         }
         let (reader, writer) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
@@ -122,13 +127,13 @@ impl Spawner {
         Ok(answer(Receiver::from_owned_fd(reader)?))
     }
 
-    /// Sends a request to the spawner; one that died is replaced.
+    /// Sends a request to the spawner, restarting it if it has died.
     fn send(&self, request: &Request, reply: &OwnedFd, streams: &[OwnedFd]) -> io::Result<()> {
         let mut process = self.process.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(running) = process.as_ref() {
             match message::send(running.socket.as_fd(), request, reply, streams) {
                 Ok(()) => return Ok(()),
-                Err(error) => tracing::warn!(%error, "the shim is gone; it is started again"),
+                Err(error) => tracing::warn!(%error, "the shim has exited; restarting it"),
             }
         }
         *process = None;
@@ -140,7 +145,7 @@ impl Spawner {
 
     fn spawn(&self) -> io::Result<Process> {
         let (ours, theirs) = message::pair()?;
-        // Through the link the descriptor is found although it closes on exec.
+        // The `/proc/self/fd` path is resolved before exec closes the descriptor.
         let child = Command::new(format!("/proc/self/fd/{}", self.program.as_raw_fd()))
             .arg0("cluster-shim")
             .args(&self.args)
@@ -150,7 +155,8 @@ impl Spawner {
             .current_dir("/")
             .spawn()?;
         let process = Process { socket: ours, child };
-        // Before its first request: containers have their limit from it.
+        // Restore the open-file limit before the first request, because containers inherit it from
+        // the spawner.
         crate::open_files::restore(process.child.id())?;
         Ok(process)
     }
@@ -167,7 +173,8 @@ async fn answer(mut pipe: Receiver) -> io::Result<Option<Reply>> {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Its end of the socket closes, so it ends; a moment of waiting leaves no zombie.
+        // The spawner exits when the socket is shut down. Wait for it so that it does not become a
+        // zombie.
         let _ = rustix::net::shutdown(&self.socket, rustix::net::Shutdown::Both);
         let _ = self.child.wait();
     }

@@ -1,4 +1,4 @@
-//! Starts a prepared container through the shim.
+//! Starts a prepared container by sending a request to the shim.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::record::{self, Exit, Folder, Started};
 use crate::shim::message::{Reply, Request, Verb};
 use crate::shim::values;
 
-/// Starts a container; one that runs or ended stays as it is.
+/// Starts a container. Does nothing if it is running or has exited.
 pub(super) async fn start(shared: &Arc<Shared>, task: TaskId, values: &[Payload]) -> Result<(), RuntimeError> {
     let container = shared.find(task)?;
     match container.phase() {
@@ -24,20 +24,21 @@ pub(super) async fn start(shared: &Arc<Shared>, task: TaskId, values: &[Payload]
         ContainerPhase::Absent | ContainerPhase::Running | ContainerPhase::Exited => return Ok(()),
     }
     inherit::volumes(shared, &container).await?;
-    let (contents, sizes) = values::pack(values).map_err(failed("hand over its secrets and configs"))?;
+    let (contents, sizes) = values::pack(values).map_err(failed("pass the secrets and configs to the container"))?;
     launch(shared, &container, Verb::Start(sizes), &contents).await
 }
 
-/// Has the shim start a prepared container.
+/// Sends the start request for a prepared container to the shim and handles the reply.
 pub(super) async fn launch(shared: &Arc<Shared>, container: &Arc<Container>, verb: Verb, given: &[OwnedFd]) -> Result<(), RuntimeError> {
     let launching = shared.launches.read().await;
     if shared.is_shutting_down.load(std::sync::atomic::Ordering::SeqCst) {
         drop(launching);
-        // An error would be recorded as a failed start, and could keep the container from starting after the boot.
+        // Never return: an error would be recorded as a failed start, and could keep the container
+        // from starting after the boot.
         return std::future::pending().await;
     }
     if container.record.config.beside.is_some() && !container.record.netns.as_deref().is_some_and(namespace::is_alive) {
-        let reason = "the container whose network it shares has ended".to_owned();
+        let reason = "the container whose network it shares has exited".to_owned();
         not_started(shared, container, &reason).await;
         return Err(RuntimeError::Failed(reason));
     }
@@ -45,7 +46,7 @@ pub(super) async fn launch(shared: &Arc<Shared>, container: &Arc<Container>, ver
         shared.spawner.join_scope().await.map_err(failed("start the systemd scope for containers"))?;
     }
     let request = Request { verb, dir: container.folder.0.clone() };
-    let reply = shared.spawner.ask(&request, given).await.map_err(failed("reach the shim"))?;
+    let reply = shared.spawner.ask(&request, given).await.map_err(failed("contact the shim"))?;
     match reply {
         Some(Reply::Started(started)) => {
             container.set_running(&started);
@@ -62,27 +63,28 @@ pub(super) async fn launch(shared: &Arc<Shared>, container: &Arc<Container>, ver
             Err(RuntimeError::Failed(reason))
         }
         Some(Reply::Probed(_) | Reply::Executed(_)) | None => {
-            let reason = "the shim ended before the container was started".to_owned();
+            let reason = "the shim exited before the container was started".to_owned();
             not_started(shared, container, &reason).await;
             Err(RuntimeError::Failed(reason))
         }
     }
 }
 
-/// How long a start that nobody waits for any more may go on.
+/// How long to wait for a start whose caller has gone away.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Waits until no start is under way in a folder: its keeper holds a lock there.
+/// Waits until no start is in progress in a container's directory. The monitor holds a lock there
+/// during the start.
 pub(super) async fn settled(folder: &Folder) {
     let Ok(file) = std::fs::File::open(folder.lock()) else { return };
     let locked = tokio::task::spawn_blocking(move || flock(&file, FlockOperation::LockShared));
     if timeout(PATIENCE, locked).await.is_err() {
-        tracing::warn!(folder = %folder.0.display(), "a start is still under way");
+        tracing::warn!(folder = %folder.0.display(), "a container start is still in progress");
     }
 }
 
-/// A container that did not start has ended. Where it got as far as a PID 1, that ends by itself, and its keeper still
-/// writes the code.
+/// Records a failed start as an exit. If PID 1 was already created, it exits by itself and the
+/// monitor records its exit code.
 async fn not_started(shared: &Arc<Shared>, container: &Arc<Container>, reason: &str) {
     container.set_start_error(reason);
     match record::load::<Started>(&container.folder.state()) {
@@ -93,7 +95,7 @@ async fn not_started(shared: &Arc<Shared>, container: &Arc<Container>, reason: &
         Ok(None) | Err(_) => {
             let exit = Exit { code: crate::shim::NOT_STARTED, oom: false, at: watch::now_ms(), error: Some(reason.to_owned()) };
             if let Err(error) = record::save(&container.folder.exit(), &exit, true) {
-                tracing::warn!(%error, task = %container.record.config.task, "the failed start could not be recorded");
+                tracing::warn!(%error, task = %container.record.config.task, "failed to record a failed start");
             }
             release::exited(shared, container, &exit).await;
         }

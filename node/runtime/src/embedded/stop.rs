@@ -1,4 +1,4 @@
-//! Asks a container to stop, and makes it stop when it does not.
+//! Stops a container with its stop signal, followed by SIGKILL after the grace period.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use crate::RuntimeError;
 use crate::record::Started;
 use crate::signal;
 
-/// How long SIGKILL may take before the container is said to be stuck.
+/// How long to wait after SIGKILL before reporting the container as stuck.
 const KILL_PATIENCE: Duration = Duration::from_secs(10);
 
-/// Begins to stop a running container. Asked again, the first stop goes on.
+/// Starts stopping a running container. Does nothing if a stop is already in progress.
 pub(super) fn stop(shared: &Arc<Shared>, task: TaskId) -> Result<(), RuntimeError> {
     let container = shared.find(task)?;
     let Some(started) = container.started() else { return Ok(()) };
@@ -30,7 +30,7 @@ pub(super) fn stop(shared: &Arc<Shared>, task: TaskId) -> Result<(), RuntimeErro
     Ok(())
 }
 
-/// The spec's signal, or the image's, or SIGTERM.
+/// Returns the stop signal of the spec or else the image. The default is SIGTERM.
 fn stop_signal(container: &Container) -> i32 {
     let given = container.record.config.spec.container.stop_signal.as_deref().unwrap_or(&container.record.image.stop_signal);
     signal::number(given).unwrap_or(libc::SIGTERM)
@@ -45,7 +45,7 @@ async fn finish(shared: &Shared, container: &Container, started: &Started) {
     if timeout(KILL_PATIENCE, container.ended()).await.is_err() {
         shared.layout.kill(&container.record.cgroup);
         let state =
-            if started.init.is_stuck() { "its first process waits in the kernel (state D)" } else { "a process in it does not end" };
+            if started.init.is_stuck() { "its main process is in uninterruptible sleep (state D)" } else { "one of its processes has not exited" };
         let error = format!("stuck: SIGKILL had no effect for {} s, {state}", KILL_PATIENCE.as_secs());
         tracing::warn!(task = %container.record.config.task, error);
         container.set_error(error);
@@ -53,7 +53,7 @@ async fn finish(shared: &Shared, container: &Container, started: &Started) {
     }
 }
 
-/// SIGKILL to PID 1: the kernel ends the whole PID namespace with it.
+/// Sends SIGKILL to PID 1, which makes the kernel kill the whole PID namespace.
 pub(super) fn kill(container: &Container, started: &Started) {
     tracing::debug!(task = %container.record.config.task, "killing");
     started.init.signal(libc::SIGKILL);

@@ -1,4 +1,5 @@
-//! The streams between a process in a container and its caller: none, pipes, or a terminal of the container's own.
+//! The standard streams between a container process and its client: `/dev/null`, pipes, or a
+//! pseudo-terminal from the container's devpts.
 
 use std::fs::File;
 use std::io;
@@ -15,24 +16,24 @@ use crate::exec::{Control, TerminalSize};
 use crate::process_id::ProcessId;
 use crate::terminal::{USUAL, resize};
 
-/// The device number of what makes terminals.
+/// The device number of the pseudo-terminal multiplexer.
 const PTMX: (u32, u32) = (5, 2);
 
-/// Bytes that a pipe holds. They take memory only when they are there.
+/// The pipe capacity in bytes. Memory is used only for data that is in the pipe.
 const PIPE: usize = 1 << 20;
 
-/// See the module.
+/// Both ends of a process's standard streams.
 pub(super) struct Streams {
     pub(super) input: Box<dyn AsyncWrite + Send + Unpin>,
     pub(super) output: Box<dyn AsyncRead + Send + Unpin>,
     pub(super) errors: Box<dyn AsyncRead + Send + Unpin>,
     pub(super) control: Box<dyn Fn(Control) + Send + Sync>,
-    /// What the process gets as its standard streams.
+    /// The process's ends: stdin, stdout and stderr.
     pub(super) theirs: [OwnedFd; 3],
 }
 
 impl Streams {
-    /// For a process that nobody listens to.
+    /// Connects all streams to `/dev/null`, for a detached process.
     pub(super) fn none() -> io::Result<Self> {
         let null = || File::options().read(true).write(true).open("/dev/null").map(OwnedFd::from);
         Ok(Self {
@@ -49,7 +50,8 @@ impl Streams {
         let ((their_input, input), (output, their_output), (errors, their_errors)) = (pipe()?, pipe()?, pipe()?);
         for ours in [&input, &output, &errors] {
             rustix::io::ioctl_fionbio(ours, true)?;
-            // The more fits, the less often the two wait for each other. Where it may not grow it is as large as others.
+            // A larger pipe makes both sides block less often. If resizing fails, the default size
+            // is used.
             let _ = fcntl_setpipe_size(ours, PIPE);
         }
         Ok(Self {
@@ -61,7 +63,8 @@ impl Streams {
         })
     }
 
-    /// A terminal that programs in the container find by its name.
+    /// Allocates a terminal in the container's devpts, so that its name is valid inside the
+    /// container.
     pub(super) fn terminal(init: ProcessId, size: TerminalSize) -> io::Result<Self> {
         let ours = master(init)?;
         unlockpt(&ours)?;
@@ -83,18 +86,19 @@ impl Streams {
     }
 }
 
-/// Our end of a new terminal. Whatever the container has put in its place is looked at before it is opened.
+/// Opens the master side of a new terminal. The container may have replaced `ptmx`, so its device
+/// number is verified first.
 fn master(init: ProcessId) -> io::Result<OwnedFd> {
     let folder = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let root = rustix::fs::openat(CWD, format!("/proc/{}/root", init.pid), folder, Mode::empty())?;
     if !init.is_alive() {
-        return Err(io::Error::other("the container has ended"));
+        return Err(io::Error::other("the container has exited"));
     }
     let within = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
     let found = File::from(openat2(&root, "dev/pts/ptmx", OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), within)?);
     let what = found.metadata()?;
     if !what.file_type().is_char_device() || (major(what.rdev()), minor(what.rdev())) != PTMX {
-        return Err(io::Error::other("its /dev/pts/ptmx makes no terminals"));
+        return Err(io::Error::other("the container's /dev/pts/ptmx is not the pseudo-terminal multiplexer"));
     }
     let flags = OFlags::NOCTTY | OFlags::NONBLOCK;
     let path = format!("/proc/self/fd/{}", found.as_raw_fd());

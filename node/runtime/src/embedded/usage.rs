@@ -1,4 +1,4 @@
-//! Reads what the running containers use.
+//! Reads the resource usage of running containers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use super::Shared;
 use super::container::Container;
 use crate::usage::{self, Place, Usage};
 
-/// Reads the host and the running containers of its tasks, or these containers. In a thread that may wait: the kernel may be slow to count.
+/// Reads the usage of the host and of the running containers in `of`, or of all task containers by
+/// default. Uses a blocking thread, because the kernel can be slow to produce the counters.
 pub(super) async fn read(shared: &Arc<Shared>, of: Option<&BTreeSet<TaskId>>) -> Usage {
     let runs = |container: &&Arc<Container>| container.phase() == ContainerPhase::Running;
     let places: Vec<Place> = {
@@ -24,7 +25,7 @@ pub(super) async fn read(shared: &Arc<Shared>, of: Option<&BTreeSet<TaskId>>) ->
 
 fn place(shared: &Shared, container: &Container) -> Place {
     let record = &container.record;
-    // What goes through a shared network is counted once.
+    // Traffic in a shared network namespace is counted only for its owner.
     let netns = record.netns.as_ref().filter(|_| record.config.beside.is_none());
     let link = shared.config.network.as_ref().zip(netns).and_then(|(network, netns)| network.link_to(netns));
     Place { task: record.config.task, group: record.cgroup.clone(), link }

@@ -1,5 +1,6 @@
-//! The volumes that the node keeps: how much is in them, their way in and out, and their end. All by name, for the managers alone know which there
-//! are: what they do not name stays, whatever became of them.
+//! Measures, exports, imports and removes the node's volumes. Every operation takes a volume name,
+//! because only the managers track which volumes exist. A volume is never removed unless they
+//! request it.
 
 mod transfer;
 
@@ -18,14 +19,14 @@ use crate::{RuntimeError, VolumeSize, disk, spec};
 
 pub(super) use transfer::{export, import};
 
-/// How long all are counted together: somebody waits for it.
+/// The time limit for measuring all requested volumes, because a client is waiting.
 const COUNTING: Duration = Duration::from_secs(1);
-/// Begins the names of folders that are being deleted. No volume's name begins so.
+/// The name prefix of directories that are being deleted. No volume name starts with it.
 const GONE: &str = ".gone-";
-/// Begins the names of folders whose data is still coming.
+/// The name prefix of directories that are being imported.
 const COMES: &str = ".comes-";
 
-/// How much is in some volumes; of those that are not here nothing is said.
+/// Returns the sizes of the named volumes, omitting those that are not on this node.
 pub(super) async fn sizes(shared: &Arc<Shared>, names: &[String]) -> BTreeMap<String, VolumeSize> {
     let dir = shared.config.volumes_dir.clone();
     let names: Vec<String> = names.iter().filter(|name| spec::is_volume_name(name)).cloned().collect();
@@ -40,32 +41,33 @@ pub(super) async fn sizes(shared: &Arc<Shared>, names: &[String]) -> BTreeMap<St
     tokio::task::spawn_blocking(count).await.unwrap_or_default()
 }
 
-/// Deletes the data of a volume. It has lost its name when this returns; the rest takes as long as the disk needs. What is still on its way into the volume
-/// goes too: whoever sends it may be gone without a word, and nobody would know of what came after this.
+/// Removes a volume. Its name is free when this returns, and the data is deleted in the background.
+/// Imports in progress are discarded too, because they could otherwise recreate a volume that the
+/// managers no longer track.
 pub(super) async fn remove(shared: &Arc<Shared>, name: &str) -> Result<(), RuntimeError> {
     if let Some(user) = user(shared, named(name)?) {
-        return Err(RuntimeError::Failed(format!("{user} uses it")));
+        return Err(RuntimeError::Failed(format!("the volume is in use by {user}")));
     }
     let dir = &shared.config.volumes_dir;
     let mut gone = Vec::new();
-    // First what comes: from then on it finds no way to the name.
-    for entry in transfer::coming(dir, name).map_err(failed("delete it"))?.into_iter().chain([dir.join(name)]) {
+    // Move the imports aside first, so that none can complete after the volume is removed.
+    for entry in transfer::coming(dir, name).map_err(failed("delete the volume"))?.into_iter().chain([dir.join(name)]) {
         let aside = dir.join(format!("{GONE}{name}-{}-{}", now_ns(), gone.len()));
         match fs::rename(entry, &aside) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            renamed => renamed.map(|()| gone.push(aside)).map_err(failed("delete it"))?,
+            renamed => renamed.map(|()| gone.push(aside)).map_err(failed("delete the volume"))?,
         }
     }
     delete(gone);
     Ok(())
 }
 
-/// The name, if it is one: it becomes a folder's.
+/// Validates a volume name, which is used as a directory name.
 fn named(name: &str) -> Result<&str, RuntimeError> {
-    if spec::is_volume_name(name) { Ok(name) } else { Err(RuntimeError::Rejected(format!("`{name}` is not the name of a volume"))) }
+    if spec::is_volume_name(name) { Ok(name) } else { Err(RuntimeError::Rejected(format!("invalid volume name `{name}`"))) }
 }
 
-/// A container that may still write to it, or is to start with it.
+/// Returns the name of a prepared or running container that uses the volume.
 fn user(shared: &Shared, name: &str) -> Option<String> {
     let containers = shared.map();
     let is_used = |phase| matches!(phase, ContainerPhase::Prepared | ContainerPhase::Running);
@@ -73,7 +75,7 @@ fn user(shared: &Shared, name: &str) -> Option<String> {
     runs.into_iter().find(|config| config.spec.container.volumes().any(|volume| volume.name == name)).map(|config| config.name.clone())
 }
 
-/// Goes on with what an earlier life of the agent was deleting.
+/// Deletes the directories of removals and imports that a previous agent did not finish.
 pub(super) fn clear(dir: &Path) -> io::Result<()> {
     let entries = fs::read_dir(dir)?.collect::<Result<Vec<_>, _>>()?;
     let gone = |entry: &fs::DirEntry| [GONE, COMES].iter().any(|begins| entry.file_name().to_string_lossy().starts_with(begins));
@@ -82,11 +84,10 @@ pub(super) fn clear(dir: &Path) -> io::Result<()> {
 }
 
 fn delete(folders: Vec<PathBuf>) {
-    // Nobody waits for it.
     drop(tokio::task::spawn_blocking(move || {
         for folder in folders {
             if let Err(error) = fs::remove_dir_all(&folder) {
-                tracing::warn!(%error, folder = %folder.display(), "a volume that was removed is still on the disk");
+                tracing::warn!(%error, folder = %folder.display(), "failed to delete the data of a removed volume");
             }
         }
     }));

@@ -1,4 +1,5 @@
-//! Notices the end of a container: waits for its keeper, then reads what the keeper wrote.
+//! Detects container exits by waiting for the container monitor to exit and then reading its exit
+//! file.
 
 use std::io;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use crate::record::{self, Exit, Started};
 use crate::shim::message::{Reply, Request, Verb};
 use crate::shim::{UNKNOWN_CODE, UNKNOWN_END};
 
-/// Sends the output of a container on, if its spec says so.
+/// Starts forwarding the container's output if its log driver requires it.
 pub(super) fn send_on(container: &Container) {
     let (record, folder) = (&container.record, &container.folder);
     let logging = &record.config.spec.container.logging;
@@ -32,15 +33,15 @@ pub(super) fn send_on(container: &Container) {
     tokio::spawn(sending.run());
 }
 
-/// Watches a running container until its end.
+/// Spawns a task that watches a running container until it exits.
 pub(super) fn spawn(shared: &Arc<Shared>, container: &Arc<Container>) {
     send_on(container);
-    // The runtime may be dropped while containers run: they are none of the watcher's business then.
+    // Hold a weak reference: the runtime may be dropped while containers keep running.
     let (shared, container) = (Arc::downgrade(shared), container.clone());
     tokio::spawn(async move {
         while let Some(started) = container.started() {
             if let Err(error) = gone(started.keeper).await {
-                tracing::warn!(%error, task = %container.record.config.task, "the container's keeper cannot be watched");
+                tracing::warn!(%error, task = %container.record.config.task, "cannot watch the container monitor");
             }
             let Some(shared) = shared.upgrade() else { return };
             let exit = match record::load::<Exit>(&container.folder.exit()) {
@@ -61,36 +62,37 @@ pub(super) fn spawn(shared: &Arc<Shared>, container: &Arc<Container>) {
     });
 }
 
-/// Waits until a process has ended.
+/// Waits until a process has exited.
 pub(super) async fn gone(process: ProcessId) -> io::Result<()> {
     let Some(fd) = process.open() else { return Ok(()) };
     let _ended = async_fd::readable(fd)?.readable().await?;
     Ok(())
 }
 
-/// Gives a container whose keeper was killed another one.
+/// Starts a new monitor for a container whose monitor was killed.
 async fn adopt(shared: &Shared, container: &Container) -> Option<Started> {
     let request = Request { verb: Verb::Adopt, dir: container.folder.0.clone() };
-    tracing::warn!(task = %container.record.config.task, "the container's keeper is gone; another takes over");
+    tracing::warn!(task = %container.record.config.task, "the container monitor has exited; starting a new one");
     match shared.spawner.ask(&request, &[]).await {
         Ok(Some(Reply::Started(started))) => Some(started),
         Ok(Some(Reply::Rejected(_) | Reply::Failed(_) | Reply::Probed(_) | Reply::Executed(_)) | None) | Err(_) => None,
     }
 }
 
-/// The end of a container that nobody saw. What is left of it is killed: nothing runs unwatched.
+/// Records an exit whose status is unknown. Remaining processes are killed, so that nothing runs
+/// unmonitored.
 fn lost(shared: &Shared, container: &Container, started: &Started) -> Exit {
     super::stop::kill(container, started);
     shared.layout.kill(&container.record.cgroup);
     let oom = shared.layout.oom_kills(&container.record.cgroup) > 0;
     let exit = Exit { code: UNKNOWN_CODE, oom, at: now_ms(), error: Some(UNKNOWN_END.to_owned()) };
     if let Err(error) = record::save(&container.folder.exit(), &exit, true) {
-        tracing::warn!(%error, task = %container.record.config.task, "the container's end could not be recorded");
+        tracing::warn!(%error, task = %container.record.config.task, "failed to record the container's exit");
     }
     exit
 }
 
-/// Milliseconds since the epoch.
+/// Returns the milliseconds since the Unix epoch.
 pub(super) fn now_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)

@@ -1,11 +1,12 @@
-//! What runs in fake containers: `cat` gives back its input, `exit N` ends with a code, `sleep` never ends, all else prints its own words.
+//! Commands in fake containers: `cat` echoes its input, `exit N` exits with code N, `sleep` never
+//! exits, and any other command prints its own arguments.
 
 use futures::FutureExt as _;
 use tokio::io::{AsyncWriteExt as _, duplex, empty, sink};
 
 use crate::{Exec, Execution, RuntimeError};
 
-/// Bytes that may be on their way.
+/// The capacity of each stream.
 const BUFFER: usize = 64 << 10;
 
 pub(super) fn execute(exec: &Exec) -> Execution {
@@ -33,7 +34,7 @@ pub(super) fn execute(exec: &Exec) -> Execution {
             let (input, stdin) = duplex(BUFFER);
             execution.input = Box::new(input);
             execution.ended = async move {
-                // Its streams stay open, and it reads nothing.
+                // Keep the streams open without reading.
                 let _streams = (stdout, stdin);
                 std::future::pending().await
             }

@@ -1,4 +1,4 @@
-//! The suite of every runtime, on the fake.
+//! Runs the conformance suite against the fake runtime.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ fn image(name: &str, args: &[&str]) -> ContainerSpec {
     ContainerSpec { image: name.to_owned(), args: args.iter().map(|arg| (*arg).to_owned()).collect(), ..ContainerSpec::default() }
 }
 
-/// With a check that is never really run.
+/// Returns a spec with a health check whose command is never run.
 fn checked(name: &str) -> ContainerSpec {
     let check =
         HealthSpec { test: HealthTest::Cmd(vec!["/probe".to_owned()]), timeout: Some(Duration::from_millis(10)), ..HealthSpec::default() };

@@ -1,15 +1,16 @@
-//! What fake containers use: each always the same share of a processor, told by its task, and so much memory.
+//! Synthetic resource usage for fake containers: a fixed amount of memory, and a constant CPU share
+//! derived from the task ID.
 
 use cluster_types::TaskId;
 
 use crate::usage::{Counters, Usage, now_ns};
 
-/// Bytes of memory of each.
+/// The memory usage of each container.
 const MEMORY: u64 = 16 << 20;
-/// Bytes of the machine's disk.
+/// The size of the host's disk.
 const DISK: u64 = 100 << 30;
 
-/// A reading of these containers, and of a machine that does nothing else.
+/// Returns a usage sample for these containers on an otherwise idle host.
 pub(super) fn of(tasks: &[TaskId]) -> Usage {
     let at_ns = now_ns();
     let containers: Vec<(TaskId, Counters)> = tasks.iter().map(|task| (*task, counters(*task, at_ns))).collect();
@@ -22,7 +23,7 @@ pub(super) fn of(tasks: &[TaskId]) -> Usage {
     Usage { host, disk: (host.memory, DISK), containers }
 }
 
-/// Up to a tenth of a processor.
+/// Returns the counters of a container, which uses up to a tenth of a CPU.
 fn counters(task: TaskId, at_ns: u64) -> Counters {
     let thousandths = u64::try_from(task.bits() % 100).unwrap_or_default();
     let moved = at_ns / 1_000_000_000;

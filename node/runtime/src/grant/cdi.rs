@@ -1,5 +1,5 @@
-//! The Container Device Interface: JSON files in which a vendor says what a container needs for a device. Variables, device nodes and mounts
-//! are honoured; hooks are not run.
+//! Support for the Container Device Interface (CDI), in which vendors describe devices in JSON
+//! files. Environment variables, device nodes and mounts are applied; hooks are not run.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,10 +9,10 @@ use serde::Deserialize;
 
 use super::{BindMount, Device, Edits};
 
-/// Largest spec that is read, in bytes.
+/// Larger spec files are ignored.
 const MAX_FILE: u64 = 4 << 20;
 
-/// `vendor.com/class=name`.
+/// A CDI device name of the form `vendor.com/class=name`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Name<'a> {
     kind: &'a str,
@@ -73,7 +73,7 @@ struct SpecMount {
     options: Vec<String>,
 }
 
-/// Adds what a device asks for, and what its spec asks for with any of its devices.
+/// Applies the edits of a device, and the edits that its spec defines for all of its devices.
 pub(super) fn apply(name: Name<'_>, dirs: &[&Path], edits: &mut Edits) -> Result<(), String> {
     for file in dirs.iter().flat_map(|dir| files(dir)) {
         let Some(spec) = read(&file) else { continue };
@@ -84,7 +84,7 @@ pub(super) fn apply(name: Name<'_>, dirs: &[&Path], edits: &mut Edits) -> Result
         }
     }
     let places: Vec<String> = dirs.iter().map(|dir| dir.display().to_string()).collect();
-    Err(format!("there is no CDI device {}={} on this host: no JSON spec in {} has it", name.kind, name.device, places.join(" or ")))
+    Err(format!("no CDI device {}={} on this host: it is not defined by any JSON spec in {}", name.kind, name.device, places.join(" or ")))
 }
 
 fn files(dir: &Path) -> BTreeSet<PathBuf> {
@@ -92,16 +92,16 @@ fn files(dir: &Path) -> BTreeSet<PathBuf> {
     entries.filter(|path| path.extension().is_some_and(|extension| extension == "json")).collect()
 }
 
-/// A spec; one that cannot be read belongs to somebody else's devices.
+/// Reads a spec. Unreadable specs are skipped, because they may describe unrelated devices.
 fn read(file: &Path) -> Option<Spec> {
     if fs::metadata(file).ok()?.len() > MAX_FILE {
         return None;
     }
     let parsed = serde_json::from_slice(&fs::read(file).ok()?);
-    parsed.inspect_err(|error| tracing::warn!(%error, file = %file.display(), "a CDI spec cannot be read")).ok()
+    parsed.inspect_err(|error| tracing::warn!(%error, file = %file.display(), "failed to parse a CDI spec")).ok()
 }
 
-/// Adds what is not there yet: two devices of a spec bring its own part twice.
+/// Applies edits without duplicates. Devices from the same spec repeat its common edits.
 fn add(more: &ContainerEdits, edits: &mut Edits) -> Result<(), String> {
     for entry in &more.env {
         push(&mut edits.env, entry.clone());

@@ -1,4 +1,5 @@
-//! The devices of its host that a spec gives a container: one, a folder with some, what a CDI name stands for, or with `--privileged` all.
+//! Resolves the host devices in a container spec: single devices, directories of devices, CDI
+//! names, or all devices with `--privileged`.
 
 use std::fs;
 use std::path::Path;
@@ -7,14 +8,14 @@ use cluster_types::{DeviceMount, Isolation};
 
 use super::{Device, Edits, cdi};
 
-/// Where the host's devices are.
+/// The host's device directory.
 const DEVICES: &str = "/dev";
-/// What each container has of its own there.
+/// The entries of `/dev` that each container gets anyway, and that are not taken from the host.
 const OWN: [&str; 12] = ["console", "fd", "full", "mqueue", "null", "ptmx", "pts", "random", "shm", "tty", "urandom", "zero"];
-/// Deepest folder below `/dev` that is looked into.
+/// The maximum directory depth that is searched for devices.
 const DEPTH: usize = 8;
 
-/// Adds them. The error names what is missing on this host.
+/// Adds the spec's devices to `edits`. The error names the device that is missing on this host.
 pub(crate) fn add(isolation: &Isolation, cdi_dirs: &[&Path], edits: &mut Edits) -> Result<(), String> {
     for device in &isolation.devices {
         match cdi::Name::parse(&device.source).filter(|_| !device.source.starts_with('/')) {
@@ -28,7 +29,7 @@ pub(crate) fn add(isolation: &Isolation, cdi_dirs: &[&Path], edits: &mut Edits) 
     Ok(())
 }
 
-/// A path has one device: the first that is given.
+/// Adds a device unless an earlier one has the same path.
 fn put(edits: &mut Edits, device: Device) {
     if edits.devices.iter().all(|other| other.path != device.path) {
         edits.devices.push(device);
@@ -44,7 +45,8 @@ fn at(device: &DeviceMount) -> Result<Vec<Device>, String> {
     if found.is_empty() { Err(format!("there is no device in {source}")) } else { Ok(found) }
 }
 
-/// The devices in a folder of the host and those below it, as they are to be in another one. Links are left out: they lead to others.
+/// Recursively finds the devices in the host directory `source` and maps them to `target`. Symlinks
+/// are skipped, because they only alias other devices.
 fn below(source: &str, target: &str, access: &str, depth: usize) -> Vec<Device> {
     let mut found = Vec::new();
     for entry in fs::read_dir(source).into_iter().flatten().flatten() {

@@ -1,4 +1,4 @@
-//! Grants on a host with some devices and specs.
+//! Tests the resolution of generic resources, host devices and CDI specs.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +46,7 @@ fn a_cdi_device_brings_what_its_spec_says() {
     assert_eq!(found.env[..2], ["ALL=1", "ONE=1"]);
     let device = &found.devices[0];
     assert_eq!((device.path.as_str(), device.minor, device.access.as_str(), device.mode), ("/dev/gpu0", 5, "rw", 0o660));
-    assert_eq!(found.mounts.len(), 1, "what both devices bring is there once");
+    assert_eq!(found.mounts.len(), 1, "a mount that both devices share must appear once");
     assert_eq!(found.mounts[0].options, ["rbind", "ro", "nosuid"]);
     let error = edits(&grant("gpu", &["vendor.com/gpu=2"]), &[dir.path()]).unwrap_err();
     assert!(error.contains("no CDI device vendor.com/gpu=2") && error.contains(dir.path().to_str().unwrap()), "{error}");

@@ -1,4 +1,5 @@
-//! Wakes those who follow a log when something changes in its folder. All of them share one inotify and its thread: a user may have 128 of those.
+//! Wakes log followers when a log directory changes. All followers share one inotify instance and
+//! thread, because a user is limited to 128 instances.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,13 +15,14 @@ use tokio::sync::watch;
 static WATCHED: Mutex<Watched> = Mutex::new(Watched { inotify: None, folders: BTreeMap::new() });
 
 struct Watched {
-    /// Made for the first follower.
+    /// Created for the first follower.
     inotify: Option<Arc<OwnedFd>>,
-    /// By the kernel's number, which is the same for all who watch one folder. With it stands how many they are.
+    /// The notification channel and follower count by watch descriptor, which is the same for all
+    /// followers of a directory.
     folders: BTreeMap<i32, (watch::Sender<()>, usize)>,
 }
 
-/// The changes of one folder.
+/// A subscription to the changes in one directory.
 pub(super) struct Changes {
     number: i32,
     told: watch::Receiver<()>,
@@ -38,9 +40,10 @@ impl Changes {
         Ok(Self { number, told: tell.subscribe() })
     }
 
-    /// Waits until something has changed since the last call. What it was the files say.
+    /// Waits until the directory has changed since the last call. The caller reads the files to
+    /// find out what changed.
     pub(super) async fn next(&mut self) {
-        // The sender lives as long as one of these does.
+        // The sender lives as long as any subscription does.
         let _ = self.told.changed().await;
     }
 }
@@ -52,7 +55,7 @@ impl Drop for Changes {
         *followers -= 1;
         if *followers == 0 {
             folders.remove(&self.number);
-            // That of a folder that is gone has ended by itself.
+            // This fails harmlessly if the directory was deleted, which removes the watch.
             let _ = inotify::remove_watch(inotify, self.number);
         }
     }
@@ -77,7 +80,7 @@ fn tell(inotify: &OwnedFd) {
             Ok(event) if event.events().contains(ReadFlags::QUEUE_OVERFLOW) => watched().folders.values().for_each(wake),
             Ok(event) => watched().folders.get(&event.wd()).into_iter().for_each(wake),
             Err(Errno::INTR) => {}
-            Err(error) => return tracing::error!(%error, "logs cannot be followed any more"),
+            Err(error) => return tracing::error!(%error, "failed to read inotify events; logs can no longer be followed"),
         }
     }
 }

@@ -1,15 +1,16 @@
-//! Names of log files: `log.1`, `log.2`, … in the container's folder. The highest number is the one written to; a file never changes its
-//! number, so a reader that fell behind knows where to go on.
+//! The names of log files: `log.1`, `log.2` and so on in the container's directory. The highest
+//! number is the current file. Files are never renamed, so a reader that falls behind can find
+//! where to continue.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The log file with a number.
+/// Returns the path of the log file with a given number.
 pub(crate) fn path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("log.{number}"))
 }
 
-/// The numbers of the log files that are there, in order.
+/// Returns the numbers of the existing log files in ascending order.
 pub(crate) fn numbers(dir: &Path) -> io::Result<Vec<u64>> {
     let mut numbers = Vec::new();
     for entry in std::fs::read_dir(dir)? {

@@ -1,10 +1,11 @@
-//! One record of a log: `NANOSECONDS o|e F|P TEXT\n`. Text never holds a line end, so a torn record spoils itself only.
+//! The log record format: `NANOSECONDS o|e F|P TEXT\n`. The text never contains a newline, so a
+//! torn write corrupts only one record.
 
 use std::io::Write;
 
 use crate::LogLine;
 
-/// Adds a record to `out`.
+/// Appends a record to `out`.
 pub(crate) fn encode(out: &mut Vec<u8>, line: &LogLine) {
     let stream = if line.stderr { 'e' } else { 'o' };
     let rest = if line.partial { 'P' } else { 'F' };
@@ -14,7 +15,7 @@ pub(crate) fn encode(out: &mut Vec<u8>, line: &LogLine) {
     out.push(b'\n');
 }
 
-/// Reads a record without its line end; none when it is torn.
+/// Parses a record without its trailing newline. Returns `None` if it is malformed.
 pub(crate) fn decode(record: &[u8]) -> Option<LogLine> {
     let mut fields = record.splitn(4, |byte| *byte == b' ');
     let at_ns = std::str::from_utf8(fields.next()?).ok()?.parse().ok()?;

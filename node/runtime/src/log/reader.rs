@@ -1,4 +1,5 @@
-//! Reads the log of a container as a stream: the last lines, lines since a moment, and new ones as they come. Woken by inotify, never polls.
+//! Streams a container's log, with support for `tail`, `since` and `follow`. Followers are woken by
+//! inotify and never poll.
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -11,25 +12,26 @@ use super::changes::Changes;
 use super::{files, format};
 use crate::{LogLine, LogOptions, LogStream, RuntimeError};
 
-/// Bytes read from a file at once.
+/// The size of one read.
 const CHUNK: usize = 64 * 1024;
 
-/// Where a reader is.
+/// The state of one log stream.
 struct Reader {
     dir: PathBuf,
     options: LogOptions,
-    /// The file being read; none before the first one exists.
+    /// The file being read, or `None` until the first one exists.
     current: Option<(u64, std::fs::File)>,
-    /// Bytes of a record whose end was not read yet.
+    /// The bytes of an incomplete record.
     torn: Vec<u8>,
     ready: VecDeque<LogLine>,
     watch: Option<Changes>,
-    /// Exists once the container ended: nothing is written any more.
+    /// The file that appears when the container has exited and the log is complete.
     end_mark: PathBuf,
     finished: bool,
 }
 
-/// The lines of the log in `dir`. A follower ends once `end_mark` exists and everything before it was read, or the folder is gone.
+/// Streams the log in `dir`. When following, the stream ends once `end_mark` exists and all lines
+/// have been read, or when the directory is removed.
 pub(crate) fn read(dir: &Path, end_mark: PathBuf, options: LogOptions) -> Result<LogStream, RuntimeError> {
     let failed = |error: io::Error| RuntimeError::Failed(format!("cannot read the log in {}: {error}", dir.display()));
     let watch = if options.follow { Some(Changes::of(dir).map_err(failed)?) } else { None };
@@ -62,16 +64,17 @@ impl Reader {
         }
     }
 
-    /// Reads on or waits; false at the end.
+    /// Reads more lines or waits for a change. Returns false at the end of the log.
     async fn advance(&mut self) -> io::Result<bool> {
-        // Looked at before the read: what is written after the mark does not exist.
+        // Check before reading: nothing is written after the marker appears, so no line can be
+        // missed.
         let ended = self.end_mark.exists() || !self.dir.exists();
         if self.fill()? {
             return Ok(true);
         }
         match (&mut self.watch, ended) {
             (Some(watch), false) => {
-                // Thousands may wait here: none keeps the room of what he has read.
+                // Thousands of followers may wait here, so free the buffer first.
                 self.ready.shrink_to_fit();
                 watch.next().await;
                 Ok(true)
@@ -80,7 +83,7 @@ impl Reader {
         }
     }
 
-    /// Reads the next chunk of the log; false when there is none now.
+    /// Reads the next chunk of the log. Returns false if no data is available.
     fn fill(&mut self) -> io::Result<bool> {
         let mut chunk = vec![0; CHUNK];
         loop {
@@ -103,19 +106,19 @@ impl Reader {
         }
     }
 
-    /// Opens the first file behind `number`.
+    /// Opens the first file after `number`. Returns false if there is none.
     fn following(&mut self, number: u64) -> io::Result<bool> {
         while let Some(next) = newer(&self.dir, number)? {
             match std::fs::File::open(files::path(&self.dir, next)) {
                 Ok(file) => {
                     if number > 0 && next > number + 1 {
-                        tracing::warn!(log = %self.dir.display(), "its reader was too slow: lines were rotated away before it had them");
+                        tracing::warn!(log = %self.dir.display(), "a log reader fell behind; some lines were rotated away before they were read");
                     }
                     self.torn.clear();
                     self.current = Some((next, file));
                     return Ok(true);
                 }
-                // Rotated away between the look and the open.
+                // The file was rotated away after it was listed.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
             }
@@ -144,7 +147,8 @@ fn newer(dir: &Path, number: u64) -> io::Result<Option<u64>> {
     }
 }
 
-/// The file and position behind which exactly `count` records follow; none when the log has fewer (read from the start).
+/// Returns the file, positioned so that exactly `count` records follow. Returns `None` if the log
+/// has fewer and must be read from the start.
 fn tail_start(dir: &Path, count: u64) -> io::Result<Option<(u64, std::fs::File)>> {
     let mut wanted = count;
     for number in files::numbers(dir)?.into_iter().rev() {
@@ -157,13 +161,15 @@ fn tail_start(dir: &Path, count: u64) -> io::Result<Option<(u64, std::fs::File)>
     Ok(None)
 }
 
-/// As [`start_of_last`] for a file, which may have gigabytes: it is read from its end, a chunk at a time.
+/// Like [`start_of_last`], but for a file. The file can be very large, so it is read backward in
+/// chunks.
 fn start_in(file: &std::fs::File, wanted: &mut u64) -> io::Result<Option<u64>> {
     let (mut end, mut chunk) = (file.metadata()?.len(), vec![0; CHUNK]);
     loop {
         let begin = end.saturating_sub(CHUNK as u64);
         let count = file.read_at(&mut chunk[..usize::try_from(end - begin).unwrap_or(CHUNK)], begin)?;
-        // The record that is cut belongs to the next chunk. None is as long as a chunk, unless it is garbage.
+        // A record that crosses the chunk's start is left for the next read. No valid record is as
+        // long as a chunk.
         let cut = chunk[..count.saturating_sub(1)].iter().position(|byte| *byte == b'\n').filter(|_| begin > 0).map_or(0, |at| at + 1);
         match start_of_last(&chunk[cut..count], wanted) {
             None if begin > 0 => end = begin + cut as u64,
@@ -172,7 +178,8 @@ fn start_in(file: &std::fs::File, wanted: &mut u64) -> io::Result<Option<u64>> {
     }
 }
 
-/// Where the last `wanted` records of `bytes` start; counts down what was found when they are fewer.
+/// Returns the offset of the last `wanted` records in `bytes`. If there are fewer, subtracts their
+/// number from `wanted` and returns `None`.
 fn start_of_last(bytes: &[u8], wanted: &mut u64) -> Option<usize> {
     let mut end = bytes.len();
     loop {

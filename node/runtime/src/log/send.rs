@@ -1,8 +1,10 @@
-//! Sends what a container writes on to who gets it beside the log on its host (`--log-driver`). The lines come out of the log, so a receiver
-//! that is away holds no container up: it gets what it missed when it is back, as far as the log still has it.
+//! Forwards a container's output to a remote log receiver (`--log-driver`). Lines are read from the
+//! local log, so an unavailable receiver never blocks the container. When the receiver returns, it
+//! gets the lines it missed, unless they were rotated away.
 //!
-//! Runs in the agent, once for each such container. Where it was is on disk: the next agent goes on there. What a receiver may not have got when it
-//! went away is sent again: a line comes twice rather than not at all.
+//! The agent runs one forwarder per container and persists its cursor, so a restarted agent resumes
+//! from there. Delivery is at least once: lines that a failed receiver may have lost are sent
+//! again.
 
 pub(crate) mod attributes;
 mod doubt;
@@ -26,22 +28,23 @@ use line::Line;
 use words::Pieces;
 pub(crate) use words::Source;
 
-/// Pause before the receiver is tried again; doubles up to the longest.
+/// The delay before reconnecting. It doubles up to `MAX_BACKOFF`.
 const PAUSE: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(30);
-/// A log that is sent on.
+/// Forwards the log of one container.
 pub(crate) struct Sending {
-    /// The container's folder.
+    /// The container's directory.
     pub(crate) dir: PathBuf,
-    /// Exists once it has ended.
+    /// The file that appears when the container has exited.
     pub(crate) end_mark: PathBuf,
-    /// To whom, and how.
+    /// The log driver and its options.
     pub(crate) logging: Logging,
-    /// What the receiver is told of the container.
+    /// The container metadata that is sent with each line.
     pub(crate) source: Source,
 }
 
-/// The last line that was sent: its time, and how many lines of that time were.
+/// A position in the log: the timestamp of the last line sent, and the number of lines sent with
+/// that timestamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 struct Place {
     at_ns: u64,
@@ -56,7 +59,8 @@ impl Place {
 }
 
 impl Sending {
-    /// Sends until the container has ended and its last line is sent, or its folder is gone.
+    /// Forwards lines until the container has exited and its last line is sent, or until its
+    /// directory is removed.
     pub(crate) async fn run(self) {
         let Ok(Some(receiver)) = self.logging.receiver() else { return };
         let mut place: Place = record::load(&self.file()).ok().flatten().unwrap_or_default();
@@ -64,22 +68,23 @@ impl Sending {
         while self.dir.exists() {
             let (before, begun) = (place, Instant::now());
             let Err(error) = self.send(&receiver, &mut place).await else { return };
-            // One that goes when nothing comes for a while is no reason to wait.
+            // Reset the backoff after progress, or if the receiver only closed an idle connection.
             if place != before || begun.elapsed() > LONGEST {
                 pause = PAUSE;
             }
             let error = error.to_string();
             if error != told {
-                tracing::warn!(%error, container = self.source.name, "its output cannot be sent on; it is kept here and tried again");
+                tracing::warn!(%error, container = self.source.name, "failed to forward container logs; they are kept locally and will be retried");
                 told = error;
             }
             sleep(pause).await;
             pause = (pause * 2).min(LONGEST);
         }
-        tracing::warn!(container = self.source.name, "it was removed while its output could not be sent on");
+        tracing::warn!(container = self.source.name, "the container was removed before all its logs were forwarded");
     }
 
-    /// Sends on from a place, and moves that behind what has arrived.
+    /// Forwards lines from the cursor `place` on, and advances it past the lines that were
+    /// delivered.
     async fn send(&self, receiver: &Receiver, place: &mut Place) -> io::Result<()> {
         let mut line = Line::connect(receiver).await?;
         let options = LogOptions { follow: true, tail: None, since_ns: Some(place.at_ns) };
@@ -93,7 +98,7 @@ impl Sending {
                 continue;
             }
             if std::mem::take(&mut known) > 0 {
-                tracing::warn!(container = self.source.name, "its log kept less than was to be sent on: lines are missing at the receiver");
+                tracing::warn!(container = self.source.name, "some log lines were rotated away before they could be forwarded");
             }
             for message in words::messages(&self.logging, &self.source, (&read, piece), line.is_stream()) {
                 line.send(&message).await?;
@@ -106,7 +111,7 @@ impl Sending {
         Ok(())
     }
 
-    /// Waits for the next line of the log. Meanwhile the place follows what arrives.
+    /// Waits for the next log line, and meanwhile advances the cursor as lines are delivered.
     async fn next(&self, log: &mut LogStream, line: &mut Line, doubt: &mut Doubt, place: &mut Place) -> io::Result<Option<LogLine>> {
         loop {
             tokio::select! {
@@ -121,7 +126,8 @@ impl Sending {
         }
     }
 
-    /// A full disk only makes the next agent repeat itself.
+    /// Persists the cursor. Errors are ignored, because they only cause the next agent to resend
+    /// lines.
     fn save(&self, place: Place) {
         let _ = record::save(&self.file(), &place, false);
     }

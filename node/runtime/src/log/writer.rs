@@ -1,5 +1,6 @@
-//! Cuts what a container writes into lines and keeps them in rotated files. Called by the keeper only; never blocks on a reader, and drops
-//! (and counts) lines when the disk refuses them, so that the container goes on.
+//! Splits a container's output into lines and writes them to rotated files. Only the container
+//! monitor uses it. It never waits for readers, and it drops and counts writes that fail, so that
+//! the container keeps running.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -9,7 +10,7 @@ use std::path::{Path, PathBuf};
 use super::{LogLimits, MAX_LINE, files, format};
 use crate::LogLine;
 
-/// The unfinished line of each stream, and the file that is written.
+/// Writes a container's log, buffering the incomplete line of each stream.
 pub(crate) struct LogWriter {
     dir: PathBuf,
     limits: LogLimits,
@@ -21,20 +22,20 @@ pub(crate) struct LogWriter {
 }
 
 impl LogWriter {
-    /// Opens the log in a container's folder and goes on behind what is there.
+    /// Opens the log in a container's directory for appending.
     pub(crate) fn open(dir: &Path, limits: LogLimits) -> io::Result<Self> {
         let number = files::numbers(dir)?.last().copied().unwrap_or(1);
         let file = open_append(&files::path(dir, number))?;
         let size = file.metadata()?.len();
         let mut writer = Self { dir: dir.to_owned(), limits, number, file, size, pending: [Vec::new(), Vec::new()], dropped: 0 };
         if size > 0 {
-            // An earlier keeper may have been killed in the middle of a record.
+            // A previous monitor may have been killed in the middle of a record.
             writer.append(b"\n");
         }
         Ok(writer)
     }
 
-    /// Takes bytes that came from stdout or stderr at a moment (nanoseconds since the epoch).
+    /// Logs bytes from stdout or stderr. `at_ns` is in nanoseconds since the epoch.
     pub(crate) fn push(&mut self, stderr: bool, bytes: &[u8], at_ns: u64) {
         let mut pending = std::mem::take(&mut self.pending[usize::from(stderr)]);
         let mut out = Vec::with_capacity(bytes.len() + 64);
@@ -53,7 +54,8 @@ impl LogWriter {
         self.write(&out);
     }
 
-    /// Writes lines that never got their end: the container is gone. They get one, unless they are to stay as they were written.
+    /// Flushes unterminated lines after the container has exited. They are recorded as complete
+    /// lines unless `as_written` is set.
     pub(crate) fn finish(&mut self, at_ns: u64, as_written: bool) {
         for stderr in [false, true] {
             let text = std::mem::take(&mut self.pending[usize::from(stderr)]);
@@ -79,7 +81,8 @@ impl LogWriter {
         if self.file.write_all(records).is_ok() {
             self.size += records.len() as u64;
         } else {
-            // A full disk: what was half written goes, so that the next record starts on a line of its own.
+            // The disk is probably full. Discard the partial write so that the next record starts
+            // on its own line.
             self.dropped += 1;
             let _ = self.file.set_len(self.size);
         }
@@ -97,7 +100,7 @@ impl LogWriter {
     }
 }
 
-/// Moves `text` into the pending line and hands out full parts of it.
+/// Appends `text` to the pending line, passing each maximum-length chunk to `part`.
 fn take_text(pending: &mut Vec<u8>, mut text: &[u8], part: &mut dyn FnMut(&[u8])) {
     while pending.len() + text.len() > MAX_LINE {
         let (head, tail) = text.split_at(MAX_LINE - pending.len());

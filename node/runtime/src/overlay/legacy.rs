@@ -1,6 +1,6 @@
 //! Mounts an overlay with `mount(2)`, which works on every supported kernel.
 //!
-//! That call silently cuts its options off after one page. Directories are therefore named by their
+//! That call silently truncates its options to one page. Directories are therefore named by their
 //! descriptors in `/proc/self/fd`. These names are short and never need escaping.
 
 use std::ffi::CString;
@@ -68,7 +68,8 @@ mod tests {
     use super::super::Upper;
     use super::*;
 
-    /// Each layer has a file with its number as the name, and a file `top` that contains the number.
+    /// Each layer has a file with its number as the name, and a file `top` that contains the
+    /// number.
     fn overlay(root: &Path, layers: usize) -> Overlay {
         let directory = |name: &str| {
             let path = root.join(format!("{}:,\\", "x".repeat(80))).join(name);

@@ -1,4 +1,4 @@
-//! The system call ABIs of the supported architectures: which number means which call.
+//! The system call numbers of each supported ABI.
 //!
 //! A 64-bit kernel also accepts the calls of 32-bit programs, under other numbers. All tables are
 //! compiled on every architecture, so that any machine can test them.
@@ -37,7 +37,8 @@ const X32_RENUMBERED: &str = "
 const ARM_PRIVATE: [(u32, &str); 3] = [(0xf_0001, "breakpoint"), (0xf_0002, "cacheflush"), (0xf_0005, "set_tls")];
 
 impl Abi {
-    /// The value by which the kernel identifies the ABI to a filter (`AUDIT_ARCH_*` in `linux/audit.h`).
+    /// The value by which the kernel identifies the ABI to a filter (`AUDIT_ARCH_*` in
+    /// `linux/audit.h`).
     pub(super) fn audit_arch(self) -> u32 {
         match self {
             Self::X86_64 | Self::X32 => 0xc000_003e,

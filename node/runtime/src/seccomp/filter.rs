@@ -1,7 +1,8 @@
-//! Compiles verdicts on system calls to a program of the kernel, and loads it.
+//! Compiles system call verdicts to a classic BPF program and loads it.
 //!
-//! Calls with the same verdict mostly have neighbouring numbers, so the program searches among ranges by halving. It must be short: when it is
-//! loaded, the kernel translates it and runs it once for each call that there is.
+//! Calls with the same verdict mostly have adjacent numbers, so the program does a binary search
+//! over ranges. It must be short, because on loading the kernel translates it and evaluates it once
+//! for every system call.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,27 +11,29 @@ use libc::{BPF_ABS, BPF_JA, BPF_JEQ, BPF_JGE, BPF_JGT, BPF_JMP, BPF_JSET, BPF_LD
 
 use super::profile::Test;
 
-/// What is said to a call.
+/// The filter's decision for a system call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
     Allow,
-    /// When one of the tests holds for its first argument.
+    /// Allows the call if its first argument passes one of the tests.
     AllowIf(&'static [Test]),
-    /// With this error number.
+    /// Fails the call with this errno.
     Refuse(i32),
 }
 
 /// The verdict on a known call that the profile does not allow.
 pub(super) const FORBIDDEN: Verdict = Verdict::Refuse(libc::EPERM);
-/// The verdict on an unknown call. An older kernel would respond the same, so C libraries fall back to older calls.
+/// The verdict on an unknown call. An older kernel would respond the same, so C libraries fall back
+/// to older calls.
 pub(super) const UNKNOWN: Verdict = Verdict::Refuse(libc::ENOSYS);
 
-// Places in what the kernel tells of a call (`struct seccomp_data`).
+// Field offsets in `struct seccomp_data`.
 const NUMBER: u32 = 0;
 const ARCHITECTURE: u32 = 4;
 const FIRST_ARGUMENT: u32 = 16;
 
-/// Compiles the verdicts on call numbers, given for each audit architecture. A call of any other architecture kills the process.
+/// Compiles the verdicts on call numbers, given for each audit architecture. A call of any other
+/// architecture kills the process.
 pub(super) fn compile(architectures: BTreeMap<u32, Vec<(u32, Verdict)>>) -> io::Result<Vec<Instruction>> {
     let mut program = vec![read(ARCHITECTURE)];
     for (architecture, verdicts) in architectures {
@@ -43,7 +46,8 @@ pub(super) fn compile(architectures: BTreeMap<u32, Vec<(u32, Verdict)>>) -> io::
     Ok(program)
 }
 
-/// The first number of each range of calls with the same verdict. The last range has no end.
+/// Returns the first number of each range of calls with the same verdict. The last range is
+/// unbounded.
 fn ranges(mut verdicts: Vec<(u32, Verdict)>) -> Vec<(u32, Verdict)> {
     verdicts.sort_by_key(|(number, _)| *number);
     let (mut ranges, mut next) = (Vec::new(), 0);
@@ -98,21 +102,21 @@ fn answer(answer: u32) -> Instruction {
     instruction(BPF_RET, answer)
 }
 
-/// Compares what was read with a value, and skips so many instructions.
+/// Compares the accumulator with `value` and skips `if_so` or `if_not` instructions.
 fn jump(comparison: u32, value: u32, if_so: u8, if_not: u8) -> Instruction {
     Instruction { jt: if_so, jf: if_not, ..instruction(BPF_JMP | comparison, value) }
 }
 
 fn instruction(code: u32, value: u32) -> Instruction {
-    // All codes are below 256.
+    // All opcodes are below 256.
     Instruction { code: u16::try_from(code).unwrap_or_default(), jt: 0, jf: 0, k: value }
 }
 
-/// Holds the calling process to a program.
+/// Installs the filter on the calling process.
 pub(super) fn load(program: &[Instruction]) -> io::Result<()> {
     let program = libc::sock_fprog { len: u16::try_from(program.len()).map_err(io::Error::other)?, filter: program.as_ptr().cast_mut() };
     // SAFETY: the kernel copies the program, and both it and its instructions outlive the call.
-    #[expect(unsafe_code, reason = "no crate that is used here has this call")]
+    #[expect(unsafe_code, reason = "no dependency wraps seccomp(2)")]
     let result = unsafe { libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, 0, &raw const program) };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
@@ -121,12 +125,12 @@ pub(super) fn load(program: &[Instruction]) -> io::Result<()> {
 pub(crate) fn probe() -> io::Result<()> {
     let action = libc::SECCOMP_RET_KILL_PROCESS;
     // SAFETY: the kernel only reads the action, which outlives the call.
-    #[expect(unsafe_code, reason = "no crate that is used here has this call")]
+    #[expect(unsafe_code, reason = "no dependency wraps seccomp(2)")]
     let result = unsafe { libc::syscall(libc::SYS_seccomp, libc::SECCOMP_GET_ACTION_AVAIL, 0, &raw const action) };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// What the kernel would answer.
+/// Interprets a program as the kernel would and returns the action.
 #[cfg(test)]
 pub(super) fn run(program: &[Instruction], architecture: u32, number: u32, argument: u32) -> u32 {
     let (mut next, mut held) = (0, 0);
@@ -142,7 +146,7 @@ pub(super) fn run(program: &[Instruction], architecture: u32, number: u32, argum
             0x35 => next += skip(held >= k),
             0x45 => next += skip(held & k != 0),
             0x06 => return k,
-            _ => panic!("instruction {code:#x}"),
+            _ => panic!("unknown instruction {code:#x}"),
         }
     }
 }

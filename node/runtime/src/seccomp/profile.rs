@@ -1,7 +1,9 @@
-//! Docker's default profile as tables: the system calls that every container may make, and those that need a capability.
+//! Docker's default seccomp profile as tables: the system calls that every container may make, and
+//! those that need a capability.
 //!
-//! Names and conditions follow moby's `profiles/seccomp`, except for `socketcall`. The lists are separated by
-//! white space and cover all architectures; an ABI ignores the names that it does not have.
+//! Names and conditions follow moby's `profiles/seccomp`, except for `socketcall`. The lists are
+//! separated by whitespace and cover all architectures; an ABI ignores the names that it does not
+//! have.
 
 /// Always allowed.
 pub(super) const ALWAYS: &str = "
@@ -63,31 +65,35 @@ pub(super) const WITH_CAPABILITY: &[(&str, &str)] = &[
     ("SYS_TTY_CONFIG", "vhangup"),
 ];
 
-/// What a condition compares the first argument (its low 32 bits) with.
+/// A condition on the low 32 bits of a call's first argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Test {
-    /// Equal.
+    /// The argument equals the value.
     Equal(u32),
-    /// Below.
+    /// The argument is less than the value.
     Below(u32),
-    /// Above.
+    /// The argument is greater than the value.
     Above(u32),
     /// No bit of the mask is set.
     Without(u32),
 }
 
-/// Flags of `clone` that make namespaces (`linux/sched.h`): mount, cgroup, UTS, IPC, user, PID, network.
+/// The `clone` flags that create namespaces (`linux/sched.h`): mount, cgroup, UTS, IPC, user, PID
+/// and network.
 const NAMESPACES: u32 = 0x7E02_0000;
 
-/// Allowed when one of the tests of the first argument holds.
+/// Allowed if the first argument passes one of the tests.
 pub(super) const CONDITIONAL: &[(&str, &[Test])] = &[
-    // Threads and processes, but no namespaces. `clone3` hides its flags behind a pointer: it answers ENOSYS, so that libraries fall back.
+    // Allow threads and processes, but not namespaces. `clone3` passes its flags behind a pointer,
+    // so it gets ENOSYS and libraries fall back to `clone`.
     ("clone", &[Test::Without(NAMESPACES)]),
-    // Linux, 32-bit Linux, without uname version changes (0x20000), and reading the current one.
+    // Allow `PER_LINUX` and `PER_LINUX32`, each with or without `UNAME26` (0x20000), and querying
+    // the current personality.
     ("personality", &[Test::Equal(0), Test::Equal(8), Test::Equal(0x2_0000), Test::Equal(0x2_0008), Test::Equal(u32::MAX)]),
-    // Neither AF_ALG (38, the kernel's cryptography) nor AF_VSOCK (40, the hypervisor).
+    // Deny AF_ALG (38, the kernel crypto API) and AF_VSOCK (40, the hypervisor).
     ("socket", &[Test::Below(38), Test::Equal(39), Test::Above(40)]),
-    // i386 multiplexes all socket calls through this one. Call 1 is `socket` with the family behind a pointer, which would
-    // bypass the rule above. Docker closes that gap with AppArmor or SELinux, which this runtime does not use.
+    // i386 multiplexes all socket calls through this one. Call 1 is `socket` with the family behind
+    // a pointer, which would bypass the rule above. Docker closes that gap with AppArmor or
+    // SELinux, which this runtime does not use.
     ("socketcall", &[Test::Above(1)]),
 ];

@@ -1,5 +1,5 @@
-//! Runs the filters of both architectures in an interpreter. The call numbers come from the kernel's
-//! headers (Debian's packages `linux-libc-dev-*-cross`), not from the tables under test.
+//! Runs the filters of both architectures in an interpreter. The call numbers come from the kernel
+//! headers (Debian's `linux-libc-dev-*-cross` packages), not from the tables under test.
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -61,7 +61,8 @@ fn filter_for(abi: Abi, capabilities: &Capabilities) -> impl Fn(u32, u32) -> u32
     move |number, argument| filter::run(&program, abi.audit_arch(), number, argument)
 }
 
-/// Everything that Docker's default profile refuses even with all capabilities, among the calls of Linux 6.1.
+/// Everything that Docker's default profile refuses even with all capabilities, among the calls of
+/// Linux 6.1.
 const NEVER_IN_DOCKER: &str = "
     _sysctl add_key afs_syscall bdflush break create_module ftime get_kernel_syms get_tls getpmsg gtty idle io_uring_enter
     io_uring_register io_uring_setup kexec_file_load kexec_load keyctl lock migrate_pages move_pages mpx nfsservctl nice oldfstat oldlstat
@@ -155,7 +156,7 @@ fn every_name_in_the_profile_exists_and_programs_are_short() {
     let each = WITH_CAPABILITY.iter().map(|(name, _)| Capabilities::from([*name]));
     for capabilities in each.chain([Capabilities::new(), ALL.into()]) {
         for abis in [AMD64, ARM64] {
-            assert!(program(abis, &capabilities).unwrap().len() < 700, "each instruction slows the start of a container down");
+            assert!(program(abis, &capabilities).unwrap().len() < 700, "every instruction slows down container starts");
         }
     }
 }

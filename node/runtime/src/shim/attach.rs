@@ -1,11 +1,14 @@
-//! Who is attached to a container: hears what its process writes from now on, and writes to its input. The keeper asks this module when one of
-//! its descriptors has something.
+//! The clients attached to a container. They receive the output of its main process and can write
+//! to its input. The container monitor calls this module when one of its descriptors is ready.
 //!
-//! Nobody holds the container up: what one does not read in time is left out, for him alone. Only for one who came with the start it waits, as any
-//! program does for the reader of its output.
+//! A slow client does not block the container: output that the client does not read in time is
+//! dropped for that client only. The exception is a client attached at the start, which applies
+//! backpressure like an ordinary pipe reader.
 //!
-//! They come through a socket in the container's folder. Agents of later versions speak to keepers of this one, so what they say never changes: a
-//! packet has the terminal's size (lines, then columns, two bytes each, the lower one first; 0 for none), and three pipes when somebody comes.
+//! Clients attach through a socket in the container's directory. Newer agents talk to older
+//! monitors, so the protocol must never change. A packet holds the terminal size (rows, then
+//! columns, as little-endian 16-bit integers; 0 for none), and carries three pipes when a client
+//! attaches.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -22,40 +25,41 @@ use crate::exec::TerminalSize;
 use crate::record::Folder;
 use crate::terminal::resize;
 
-/// Bytes taken of somebody's input at once.
+/// The size of one read from a client's input.
 const CHUNK: usize = 4096;
 
-/// Most bytes that are owed on one stream: at its end a container leaves a full pipe.
+/// The maximum output buffered per stream for the initial client. An exiting container can leave a
+/// full pipe of output.
 const OWED: usize = 2 << 20;
 
-/// See the module.
+/// The attach socket and the attached clients of one container.
 pub(super) struct Attached {
-    /// Without one nobody comes.
+    /// The attach socket. If `None`, no client can attach.
     door: Option<OwnedFd>,
-    /// Where the container's process reads, if it does.
+    /// The container's standard input, if it is open.
     pub(super) input: Option<File>,
-    /// What it has not read yet.
+    /// Client input that has not been written to the container yet.
     waiting: Vec<u8>,
     callers: Vec<Caller>,
 }
 
 struct Caller {
     input: Option<File>,
-    /// For stdout and stderr.
+    /// The client's stdout and stderr.
     output: [File; 2],
-    /// Bytes left out since he read all.
+    /// The number of bytes dropped since the client last caught up.
     missed: usize,
-    /// What he has not taken yet of each stream, if he is waited for.
+    /// The pending output of each stream. Only set for a client that applies backpressure.
     owed: Option<[Vec<u8>; 2]>,
 }
 
 impl Attached {
-    /// Lets them come. Whoever is there before the keeper waits.
+    /// Opens the attach socket. Requests are queued until the monitor handles them.
     pub(super) fn new(folder: &Folder) -> Self {
         Self { door: listen(folder).ok(), input: None, waiting: Vec::new(), callers: Vec::new() }
     }
 
-    /// Takes the caller who came with the start.
+    /// Adds the client that was attached at the start.
     pub(super) fn admit_first(&mut self, streams: Vec<OwnedFd>) {
         self.callers.extend(Caller::new(streams).map(|mut caller| {
             caller.owed = Some(Default::default());
@@ -63,12 +67,13 @@ impl Attached {
         }));
     }
 
-    /// Whether the container's output has to wait.
+    /// Returns whether reading the container's output must pause until a client catches up.
     pub(super) fn is_behind(&self) -> bool {
         self.callers.iter().any(|caller| caller.behind().next().is_some())
     }
 
-    /// The container has ended. What is still owed a child gives: the end of the keeper tells the agent, and must wait for nobody.
+    /// Flushes pending output after the container has exited. A child process does this, because
+    /// the monitor's exit notifies the agent and must not wait for a client.
     pub(super) fn part(mut self) {
         self.callers.retain(|caller| caller.behind().next().is_some());
         let Some(caller) = self.callers.first_mut() else { return };
@@ -81,13 +86,13 @@ impl Attached {
         });
     }
 
-    /// What is to be waited for.
+    /// Returns the descriptors to poll.
     pub(super) fn awaited(&self) -> impl Iterator<Item = PollFd<'_>> {
         let is_read = self.waiting.is_empty();
         let door = self.door.iter().map(|door| PollFd::new(door.as_fd(), PollFlags::POLLIN));
         let callers = self.callers.iter().flat_map(move |caller| {
             let input = caller.input.iter().filter(move |_| is_read);
-            // Whose output nobody can read any more is gone: that is always told.
+            // `poll` always reports a closed pipe, which means that the client has disconnected.
             let output = PollFd::new(caller.output[0].as_fd(), PollFlags::empty());
             input.map(|input| PollFd::new(input.as_fd(), PollFlags::POLLIN)).chain([output]).chain(caller.behind())
         });
@@ -95,7 +100,7 @@ impl Attached {
         door.chain(callers).chain(input.map(|input| PollFd::new(input.as_fd(), PollFlags::POLLOUT)))
     }
 
-    /// Sees who comes and goes, and passes on what they write.
+    /// Accepts new clients, drops disconnected ones, and forwards their input.
     pub(super) fn attend(&mut self) {
         self.admit();
         self.callers.retain(|caller| !is_gone(caller.output[0].as_fd()));
@@ -108,7 +113,8 @@ impl Attached {
         }
     }
 
-    /// Gives the process what it has room for. What nobody reads any more is dropped.
+    /// Writes as much input as the container accepts. Input is discarded if the container has
+    /// closed its stdin.
     fn feed(&mut self) {
         match self.input.as_mut().map(|input| input.write(&self.waiting)) {
             Some(Ok(count)) => drop(self.waiting.drain(..count)),
@@ -130,7 +136,7 @@ impl Attached {
         }
     }
 
-    /// The process has written something.
+    /// Sends output of the container to all clients.
     pub(super) fn hear(&mut self, number: usize, bytes: &[u8]) {
         for caller in &mut self.callers {
             caller.hear(number, bytes);
@@ -147,13 +153,14 @@ impl Caller {
         Some(Self { input: Some(input.into()), output: [output.into(), errors.into()], missed: 0, owed: None })
     }
 
-    /// The streams on which he is owed something.
+    /// Returns the descriptors of the streams that have pending output.
     fn behind(&self) -> impl Iterator<Item = PollFd<'_>> {
         let streams = self.owed.iter().flatten().zip(&self.output);
         streams.filter(|(owed, _)| !owed.is_empty()).map(|(_, output)| PollFd::new(output.as_fd(), PollFlags::POLLOUT))
     }
 
-    /// Gives him what he has room for. Who is gone is owed nothing.
+    /// Writes as much pending output as the client accepts. It is discarded if the client has
+    /// disconnected.
     fn pay(&mut self) {
         for (owed, output) in self.owed.iter_mut().flatten().zip(&mut self.output).filter(|(owed, _)| !owed.is_empty()) {
             match output.write(owed) {
@@ -192,8 +199,8 @@ impl Caller {
     }
 
     fn tell_missed(&mut self) {
-        let words = format!("\r\ncluster: {} bytes were not read in time, and are left out here\r\n", self.missed);
-        // Who is gone misses nothing.
+        let words = format!("\r\ncluster: {} bytes of output were dropped because they were not read in time\r\n", self.missed);
+        // This fails only if the client is no longer reading.
         let _ = self.output[1].write(words.as_bytes());
         self.missed = 0;
     }
@@ -212,9 +219,9 @@ fn is_gone(output: BorrowedFd<'_>) -> bool {
     poll(&mut fds, PollTimeout::ZERO).is_ok_and(|gone| gone > 0)
 }
 
-/// The keeper's socket.
+/// Binds the monitor's attach socket.
 fn listen(folder: &Folder) -> io::Result<OwnedFd> {
-    // An earlier keeper's, if any.
+    // Remove the socket of a previous monitor, if any.
     let _ = fs::remove_file(folder.door());
     let parent = File::open(&folder.0)?;
     let door = socket(AddressFamily::Unix, SockType::Datagram, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, None)?;
@@ -222,7 +229,8 @@ fn listen(folder: &Folder) -> io::Result<OwnedFd> {
     Ok(door)
 }
 
-/// What the agent says to a keeper: somebody comes with these streams, if any, and his terminal has this size.
+/// Sends a terminal size from the agent to a container's monitor. If `streams` is not empty, it
+/// also attaches a client.
 pub(crate) fn call(folder: &Folder, TerminalSize { rows, columns }: TerminalSize, streams: &[OwnedFd]) -> io::Result<()> {
     let parent = File::open(&folder.0)?;
     let door = socket(AddressFamily::Unix, SockType::Datagram, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, None)?;
@@ -231,7 +239,8 @@ pub(crate) fn call(folder: &Folder, TerminalSize { rows, columns }: TerminalSize
     post(door.as_fd(), &packet, &streams.iter().map(AsFd::as_fd).collect::<Vec<_>>())
 }
 
-/// A socket's path is short, so the folder is reached through a descriptor.
+/// Returns the socket's address. Socket paths are limited in length, so the directory is referenced
+/// by its descriptor.
 fn address(parent: &File, folder: &Folder) -> io::Result<UnixAddr> {
     let name = folder.door().file_name().map(Path::new).map(Path::to_owned).unwrap_or_default();
     Ok(UnixAddr::new(&Path::new("/proc/self/fd").join(parent.as_raw_fd().to_string()).join(name))?)

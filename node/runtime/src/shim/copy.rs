@@ -1,5 +1,6 @@
-//! Copies files into and out of a container. A process that stands in the container's own root does it: no link leads out of that, whoever
-//! changes paths meanwhile. It joins no other namespace, so nothing in the container sees it.
+//! Copies files into and out of a container. The copying process runs in the container's mount
+//! namespace, so no symlink can escape the container's root, even if paths change concurrently. It
+//! joins no other namespace, so it is invisible to the container.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -13,7 +14,7 @@ use super::{fork, visit};
 use crate::archive::Copy;
 use crate::record::Folder;
 
-/// Copies and answers, as [`super::exec::run`] does.
+/// Runs a copy and sends the reply, like [`super::exec::run`].
 pub(super) fn run(folder: &Folder, copy: &Copy, streams: Vec<OwnedFd>, reply: OwnedFd) -> i32 {
     let begun = begin(folder, copy, &streams);
     drop(streams);
@@ -21,7 +22,8 @@ pub(super) fn run(folder: &Folder, copy: &Copy, streams: Vec<OwnedFd>, reply: Ow
     0
 }
 
-/// The same with a container that does not run: its root is mounted for this alone. It ends when its streams do.
+/// Like [`run`], but for a stopped container, whose root is mounted just for this copy. The copy
+/// stops when its streams are closed.
 pub(super) fn visit(folder: &Folder, copy: &Copy, streams: Vec<OwnedFd>, reply: OwnedFd) -> i32 {
     let child = fork::child(|| code(work(|| visit::enter(folder), copy, &streams), &streams));
     drop(streams);
@@ -30,7 +32,7 @@ pub(super) fn visit(folder: &Folder, copy: &Copy, streams: Vec<OwnedFd>, reply: 
 }
 
 fn begin(folder: &Folder, copy: &Copy, streams: &[OwnedFd]) -> io::Result<Execution> {
-    let house = House::find(folder)?.ok_or_else(|| io::Error::other("the container has ended"))?;
+    let house = House::find(folder)?.ok_or_else(|| io::Error::other("the container has exited"))?;
     let group = house.record.layout.exec_group(&house.record.cgroup)?;
     nix::sys::prctl::set_dumpable(false)?;
     let enter = || group.join().and_then(|()| Ok(setns(&house.process, CloneFlags::CLONE_NEWNS)?));
@@ -39,7 +41,7 @@ fn begin(folder: &Folder, copy: &Copy, streams: &[OwnedFd]) -> io::Result<Execut
 }
 
 fn work(enter: impl FnOnce() -> io::Result<()>, copy: &Copy, streams: &[OwnedFd]) -> io::Result<()> {
-    let [input, output, _] = streams else { return Err(io::Error::other("its streams did not come")) };
+    let [input, output, _] = streams else { return Err(io::Error::other("the request does not include the standard streams")) };
     let descriptors = File::open("/proc/self/fd")?;
     enter()?;
     let (input, output) = (File::from(input.try_clone()?), File::from(output.try_clone()?));
@@ -49,7 +51,7 @@ fn work(enter: impl FnOnce() -> io::Result<()>, copy: &Copy, streams: &[OwnedFd]
 fn code(outcome: io::Result<()>, streams: &[OwnedFd]) -> i32 {
     let Err(error) = outcome else { return 0 };
     let errors = streams.get(2).and_then(|errors| errors.try_clone().ok());
-    // Nobody is left to be told when the stream is gone.
+    // If the stream is closed, the error cannot be reported.
     let _ = errors.map(|errors| writeln!(File::from(errors), "{error}"));
     1
 }

@@ -1,7 +1,9 @@
-//! Makes a process who its program is to be: the last steps before the program of a container or of a guest.
+//! Applies a process's user, limits, capabilities and seccomp filter. These are the last steps
+//! before a container's command or an exec command runs.
 //!
-//! A filter without `no_new_privs` can only be loaded with privileges. So the order is: limits, bounding set, groups, filter (or at the very
-//! end with `no_new_privs`), user, capabilities.
+//! Without `no_new_privs`, loading a seccomp filter requires privileges. The order is therefore:
+//! limits, bounding set, groups, filter, user, capabilities. With `no_new_privs`, the filter is
+//! loaded last.
 
 use std::io;
 
@@ -13,7 +15,7 @@ use rustix::thread::{CapabilitySet, CapabilitySets};
 use crate::seccomp;
 use crate::spec::{Process, capabilities};
 
-/// Changes the calling process. There is no way back.
+/// Applies the settings to the calling process. This is irreversible.
 pub(super) fn apply(process: &Process) -> io::Result<()> {
     let filter = || if process.is_filtered { seccomp::load(&process.capabilities) } else { Ok(()) };
     for limit in &process.limits {
@@ -30,10 +32,11 @@ pub(super) fn apply(process: &Process) -> io::Result<()> {
     }
     setresuid(uid, uid, uid)?;
     hold(if uid.is_root() { bounding } else { CapabilitySet::empty() })?;
-    // The user may not be allowed where root was; and the directory must not be one outside the root (CVE-2024-21626).
+    // Change directory as the final user, who may have less access than root. The directory must be
+    // inside the container's root (CVE-2024-21626).
     nix::unistd::chdir(process.dir.as_str())?;
     if !nix::unistd::getcwd()?.is_absolute() {
-        return Err(io::Error::other("the working directory is outside of the container"));
+        return Err(io::Error::other("the working directory is outside the container"));
     }
     if process.no_new_privileges {
         rustix::thread::set_no_new_privs(true)?;
@@ -42,7 +45,8 @@ pub(super) fn apply(process: &Process) -> io::Result<()> {
     Ok(())
 }
 
-/// Takes all others away for good, also those that a later kernel has.
+/// Permanently drops all other capabilities from the bounding set, including any that newer kernels
+/// add.
 fn bound(kept: CapabilitySet) -> io::Result<()> {
     for one in (0..64).map(|number| CapabilitySet::from_bits_retain(1 << number)).filter(|one| !kept.contains(*one)) {
         match rustix::thread::remove_capability_from_bounding_set(one) {
@@ -53,15 +57,16 @@ fn bound(kept: CapabilitySet) -> io::Result<()> {
     Ok(())
 }
 
-/// Nothing is ever inheritable or ambient (CVE-2022-24769).
+/// Sets the effective and permitted sets. The inheritable and ambient sets are always empty
+/// (CVE-2022-24769).
 fn hold(wanted: CapabilitySet) -> io::Result<()> {
-    // A host that is without some itself cannot give them.
+    // Capabilities that the daemon itself lacks cannot be granted.
     let held = wanted & rustix::thread::capabilities(None)?.permitted;
     rustix::thread::clear_ambient_capability_set()?;
     Ok(rustix::thread::set_capabilities(None, CapabilitySets { effective: held, permitted: held, inheritable: CapabilitySet::empty() })?)
 }
 
-/// A limit by its name in a spec.
+/// Maps a ulimit name to its resource.
 fn resource(name: &str) -> Option<Resource> {
     Some(match name {
         "as" => Resource::RLIMIT_AS,

@@ -1,5 +1,5 @@
-//! Runs what a user asked for inside a running container, in a process of its own that attends it: until it ends, or until nobody waits for it
-//! any more. What it started and left behind ends with it.
+//! Runs a user's command in a running container. A dedicated process supervises the command until
+//! it exits or the client disconnects, and then kills any processes that it left behind.
 
 use std::io::{self, Read};
 use std::os::fd::{AsFd, OwnedFd};
@@ -17,13 +17,13 @@ use crate::Exec;
 use crate::cgroup::GuestGroup;
 use crate::record::Folder;
 
-/// How often it is looked by itself; an end is told at once.
+/// The timeout of one `poll`. An exit wakes the supervisor immediately.
 const LOOK: Duration = Duration::from_secs(60);
 
-/// Runs it and answers. The result is the exit code of who attends it.
+/// Runs the command and sends the reply. Returns the supervisor's own exit code.
 pub(super) fn run(folder: &Folder, exec: &Exec, streams: Vec<OwnedFd>, reply: OwnedFd) -> i32 {
     let begun = Execution::begin(folder, exec, &streams);
-    // Whoever reads them sees their end when the last process has closed them.
+    // Close these copies, so that the client sees end-of-file when the last process closes them.
     drop(streams);
     match begun {
         Ok(execution) if exec.detached => {
@@ -36,25 +36,25 @@ pub(super) fn run(folder: &Folder, exec: &Exec, streams: Vec<OwnedFd>, reply: Ow
     0
 }
 
-/// Says how it ended, or why it came to nothing.
+/// Replies with the exit code, or with the reason why the command failed to run.
 pub(super) fn answer(code: io::Result<i32>, reply: &OwnedFd) {
     message::reply(reply, &code.map_or_else(|error| Reply::Failed(error.to_string()), Reply::Executed));
 }
 
-/// What runs for a user, with all that it starts.
+/// A user's command and its descendants.
 pub(super) struct Execution {
     pub(super) child: Pid,
-    /// None in a container that does not run.
+    /// `None` if the container is not running.
     pub(super) group: Option<GuestGroup>,
-    /// Whether what it has started may outlive it.
+    /// Whether the command's descendants may outlive it.
     pub(super) spares: bool,
 }
 
 impl Execution {
-    /// Starts it; when this returns, its program is there.
+    /// Starts the command and waits until its program has been executed.
     fn begin(folder: &Folder, exec: &Exec, streams: &[OwnedFd]) -> io::Result<Self> {
-        let [input, output, errors] = streams else { return Err(io::Error::other("its streams did not come")) };
-        let mut house = House::find(folder)?.ok_or_else(|| io::Error::other("the container has ended"))?;
+        let [input, output, errors] = streams else { return Err(io::Error::other("the request does not include the standard streams")) };
+        let mut house = House::find(folder)?.ok_or_else(|| io::Error::other("the container has exited"))?;
         nix::sys::prctl::set_name(c"cluster-exec")?;
         house.record.config.spec = Arc::new(asked(&house.record.config.spec, exec));
         let credentials = house.credentials(&exec.command)?;
@@ -75,7 +75,8 @@ impl Execution {
         }
     }
 
-    /// Until it ends or its caller is gone: then the pipe of the reply has no reader, and it is killed.
+    /// Waits for the command to exit. If the client disconnects first, which closes the reply pipe,
+    /// the command is killed.
     pub(super) fn attend(mut self, reply: &OwnedFd) -> io::Result<i32> {
         let process = process(self.child)?;
         loop {
@@ -90,7 +91,7 @@ impl Execution {
         }
     }
 
-    /// Waits for its end, and gives its code.
+    /// Reaps the command, cleans up its cgroup and returns its exit code.
     fn end(self) -> io::Result<i32> {
         let status = waitpid(self.child, None);
         match self.group {
@@ -100,12 +101,12 @@ impl Execution {
         match status? {
             WaitStatus::Exited(_, code) => Ok(code),
             WaitStatus::Signaled(_, signal, _) => Ok(128 + signal as i32),
-            other => Err(io::Error::other(format!("it ended in an odd way: {other:?}"))),
+            other => Err(io::Error::other(format!("unexpected wait status: {other:?}"))),
         }
     }
 }
 
-/// The container's own spec, but for what was asked otherwise.
+/// Returns the container's spec with the request's overrides applied.
 fn asked(spec: &TaskSpec, exec: &Exec) -> TaskSpec {
     let mut spec = spec.clone();
     let container = &mut spec.container;

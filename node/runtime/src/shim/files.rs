@@ -1,7 +1,9 @@
-//! Puts a container's files together around the launcher: its root, its devices, what the kernel shows, and what was asked for.
+//! Assembles a container's file system in the launcher: the root, device nodes, kernel file systems
+//! and requested mounts.
 //!
-//! The order is the defence. Devices, kernel parameters and masks are made while all that is mounted is ours and new, so nobody can have put
-//! a link in their way (CVE-2025-31133, CVE-2025-52881). What others can write comes last.
+//! The order matters for security. Devices, sysctls and masked paths are set up while all mounts
+//! are still new and private, so no symlink can have been planted in their paths (CVE-2025-31133,
+//! CVE-2025-52881). Mounts that others can write to come last.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -18,7 +20,7 @@ use super::{landing, mount};
 use crate::grant::Device;
 use crate::spec::{Mount, Source, Spec};
 
-/// The links in `/dev`, and where they lead.
+/// The symlinks in `/dev` and their targets.
 const LINKS: [(&str, &str); 5] = [
     ("fd", "/proc/self/fd"),
     ("stdin", "/proc/self/fd/0"),
@@ -27,28 +29,29 @@ const LINKS: [(&str, &str); 5] = [
     ("ptmx", "pts/ptmx"),
 ];
 
-/// Makes them the only files of the calling process, which is in the container's other namespaces. The result is the container's `/dev/null`.
+/// Builds the file system and makes it the root of the calling process, which must already be in
+/// the container's other namespaces. Returns the container's `/dev/null`.
 pub(super) fn enter(void: &Void, root: BorrowedFd<'_>, spec: &Spec) -> Result<OwnedFd, LaunchError> {
     let (dev, system, asked) = (make(&spec.dev)?, make_all(&spec.system)?, make_all(&spec.mounts)?);
-    void.enter(root).map_err(failed("enter its root"))?;
+    void.enter(root).map_err(failed("enter the container's root file system"))?;
     attach(root, &spec.dev, &dev, Path::new(&spec.dev.target))?;
     fill_dev(root, &dev, &spec.devices)?;
     spec.system.iter().zip(&system).try_for_each(|(wish, made)| attach(root, wish, made, Path::new(&wish.target)))?;
     if landing::open(root, Path::new("proc/kcore")).is_ok() {
-        symlinkat("/proc/kcore", &dev, "core").map_err(failed("make the links in its /dev"))?;
+        symlinkat("/proc/kcore", &dev, "core").map_err(failed("create the symlinks in the container's /dev"))?;
     }
     for (name, value) in &spec.default_sysctls {
-        // A host in a user namespace refuses a group range that it does not map.
+        // This can fail if the host runs in a user namespace that does not map the group range.
         let _ = set_sysctl(root, name, value);
     }
     spec.sysctls.iter().try_for_each(|(name, value)| set_sysctl(root, name, value))?;
-    let null = open(root, "dev/null", OFlags::RDWR).map_err(failed("open its /dev/null"))?;
-    guard(root, spec, &null).map_err(failed("hide what it must not see"))?;
+    let null = open(root, "dev/null", OFlags::RDWR).map_err(failed("open the container's /dev/null"))?;
+    guard(root, spec, &null).map_err(failed("mask sensitive paths in the container"))?;
     for (wish, made) in spec.mounts.iter().zip(&asked) {
         attach(root, wish, made, &landing::of_mount(root, &wish.target).map_err(LaunchError::Rejected)?)?;
     }
     if spec.is_read_only {
-        mount::make_read_only(root).map_err(failed("make its root read-only"))?;
+        mount::make_read_only(root).map_err(failed("make the container's root file system read-only"))?;
     }
     Ok(null)
 }
@@ -71,8 +74,8 @@ fn attach(root: BorrowedFd<'_>, wish: &Mount, made: &OwnedFd, place: &Path) -> R
         let is_folder = landing::is_folder(made)?;
         let place = landing::ensure(root, place, is_folder)?;
         match (is_folder, landing::is_folder(&place)?) {
-            (true, false) => Err(io::Error::other("that is a file, and what is to be mounted there is a folder")),
-            (false, true) => Err(io::Error::other("that is a folder, and what is to be mounted there is a file")),
+            (true, false) => Err(io::Error::other("a directory cannot be mounted on a file")),
+            (false, true) => Err(io::Error::other("a file cannot be mounted on a directory")),
             _ => mount::attach(made, place),
         }
     };
@@ -84,8 +87,8 @@ fn not_mounted(wish: &Mount, error: &io::Error) -> LaunchError {
 }
 
 fn fill_dev(root: BorrowedFd<'_>, dev: &OwnedFd, devices: &[Device]) -> Result<(), LaunchError> {
-    LINKS.into_iter().try_for_each(|(name, target)| symlinkat(target, dev, name)).map_err(failed("make the links in its /dev"))?;
-    let not_made = |device: &Device, error| LaunchError::Failed(format!("cannot make the device {}: {error}", device.path));
+    LINKS.into_iter().try_for_each(|(name, target)| symlinkat(target, dev, name)).map_err(failed("create the symlinks in the container's /dev"))?;
+    let not_made = |device: &Device, error| LaunchError::Failed(format!("cannot create the device {}: {error}", device.path));
     devices.iter().try_for_each(|device| make_device(root, device).map_err(|error| not_made(device, error)))
 }
 
@@ -97,7 +100,7 @@ fn make_device(root: BorrowedFd<'_>, device: &Device) -> io::Result<()> {
     let number = makedev(major?, minor?);
     let make = || mknodat(&parent, name, kind, Mode::from_raw_mode(device.mode), number);
     let usual = umask(Mode::empty());
-    // Outside of `/dev` an earlier run may have left one.
+    // Outside `/dev`, the node may remain from an earlier run.
     let made = make()
         .or_else(|error| if error == Errno::EXIST { unlinkat(&parent, name, AtFlags::empty()).and_then(|()| make()) } else { Err(error) });
     umask(usual);
@@ -128,7 +131,7 @@ fn guard(root: BorrowedFd<'_>, spec: &Spec, null: &OwnedFd) -> io::Result<()> {
     Ok(())
 }
 
-/// Those of some paths that this kernel has.
+/// Opens those of the paths that exist on this kernel.
 fn found(root: BorrowedFd<'_>, paths: &[&str]) -> Result<Vec<OwnedFd>, Errno> {
     paths.iter().map(|path| landing::open(root, Path::new(path))).filter(|open| !matches!(open, Err(Errno::NOENT))).collect()
 }

@@ -1,4 +1,5 @@
-//! The few operations on processes that the compiler cannot check, each with the reason why it is sound here.
+//! Wrappers for the unsafe process and signal operations that the shim needs, each with its safety
+//! argument.
 
 use std::fs::File;
 use std::io;
@@ -8,32 +9,35 @@ use nix::sched::CloneFlags;
 use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction};
 use nix::unistd::{ForkResult, Pid, fork};
 
-/// Refuses to go on in a process with several threads: its forks would inherit locks that nobody will open.
+/// Fails if the process has more than one thread, because forked children could inherit locks that
+/// are never released.
 pub(super) fn require_single_thread() -> io::Result<()> {
     let threads = std::fs::read_dir("/proc/self/task")?.count();
     if threads == 1 {
         return Ok(());
     }
-    Err(io::Error::other(format!("the shim must run before any thread is made, but there are {threads}")))
+    Err(io::Error::other(format!("the shim must run before any thread is spawned, but the process has {threads} threads")))
 }
 
-/// Runs `body` in a child process and ends that with its result. The caller must have a single thread (checked once by
-/// [`require_single_thread`]; nothing in this module tree makes another).
+/// Forks a child that runs `body` and exits with its result. The caller must be single-threaded.
+/// [`require_single_thread`] checks this once, and the shim never spawns a thread.
 pub(super) fn child(body: impl FnOnce() -> i32) -> io::Result<Pid> {
-    // SAFETY: this process has one thread, so the child's memory is a consistent copy and no lock in it is held.
-    #[expect(unsafe_code, reason = "fork has no safe form")]
+    // SAFETY: this process has one thread, so the child's memory is a consistent copy and no lock
+    // in it is held.
+    #[expect(unsafe_code, reason = "fork has no safe wrapper")]
     match unsafe { fork() }? {
         ForkResult::Parent { child } => Ok(child),
         ForkResult::Child => end_with(body),
     }
 }
 
-/// Ends a forked process with a result. No panic goes on into what its parent was doing.
+/// Runs `body` and exits with its result. Panics are caught so that they do not unwind into the
+/// parent's code.
 pub(super) fn end_with(body: impl FnOnce() -> i32) -> ! {
     exit_now(std::panic::catch_unwind(std::panic::AssertUnwindSafe(body)).unwrap_or(70))
 }
 
-/// What `clone3` is told (`struct clone_args`).
+/// The arguments of `clone3` (`struct clone_args`).
 #[repr(C)]
 #[derive(Default)]
 struct Birth {
@@ -44,14 +48,15 @@ struct Birth {
     group: u64,
 }
 
-/// `CLONE_INTO_CGROUP`.
+/// Creates the child in the cgroup given by `CloneArgs::group`.
 const INTO_GROUP: u64 = 1 << 33;
 
-/// Forks into new namespaces, and into a group of the unified tree. The result is the child, or none in the child.
+/// Forks into new namespaces and optionally into a v2 cgroup. Returns the child's PID in the
+/// parent, and `None` in the child.
 pub(super) fn split(namespaces: CloneFlags, group: Option<&File>) -> io::Result<Option<Pid>> {
     let (flags, exit_signal) = (u64::from(namespaces.bits().cast_unsigned()), u64::from(libc::SIGCHLD.cast_unsigned()));
-    // SAFETY: as for `child`. Without a stack of its own the child goes on with a copy of this one.
-    #[expect(unsafe_code, reason = "the C library's fork takes no flags")]
+    // SAFETY: as for `child`. No stack is passed, so the child continues on a copy of this one.
+    #[expect(unsafe_code, reason = "libc's fork takes no clone flags")]
     let result = unsafe {
         match group.map(|group| u64::from(group.as_raw_fd().cast_unsigned())) {
             Some(group) => {
@@ -68,23 +73,25 @@ pub(super) fn split(namespaces: CloneFlags, group: Option<&File>) -> io::Result<
     }
 }
 
-/// As [`child`], for a body that executes a program. The child borrows this process's memory until then, so none is copied and thrown away.
+/// Like [`child`], for a body that calls `exec`. The child shares this process's memory until then,
+/// which avoids copying it.
 pub(super) fn to_execute(body: impl Fn() -> i32) -> io::Result<Pid> {
     let mut stack = [0; 64 << 10];
     let flags = CloneFlags::CLONE_VM | CloneFlags::CLONE_VFORK;
-    // SAFETY: this process has one thread, which stands still until the child has executed or ended. The body does not recurse, so the stack is
-    // far more than it needs.
-    #[expect(unsafe_code, reason = "clone has no safe form")]
+    // SAFETY: this process has one thread, which is suspended until the child calls `exec` or
+    // exits. The body does not recurse, so the stack is more than large enough.
+    #[expect(unsafe_code, reason = "clone has no safe wrapper")]
     Ok(unsafe { nix::sched::clone(Box::new(|| end_with(&body)), &mut stack, flags, Some(libc::SIGCHLD)) }?)
 }
 
-/// Closes all descriptors but the standard streams and these. Only for a process that never returns to their owners.
+/// Closes all descriptors except the standard streams and `kept`. The caller must never return to
+/// code that owns the closed descriptors.
 pub(super) fn close_all_but(kept: &[BorrowedFd<'_>]) -> io::Result<()> {
     let mut kept: Vec<u32> = kept.iter().map(|fd| fd.as_raw_fd().cast_unsigned()).chain([2, u32::MAX]).collect();
     kept.sort_unstable();
     for (first, last) in kept.windows(2).map(|pair| (pair[0] + 1, pair[1] - 1)).filter(|(first, last)| first <= last) {
-        // SAFETY: none of them is used from here on.
-        #[expect(unsafe_code, reason = "descriptors are closed behind the backs of their owners")]
+        // SAFETY: none of these descriptors is used again.
+        #[expect(unsafe_code, reason = "descriptors are closed while other values still own them")]
         if unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) } != 0 {
             return Err(io::Error::last_os_error());
         }
@@ -92,35 +99,36 @@ pub(super) fn close_all_but(kept: &[BorrowedFd<'_>]) -> io::Result<()> {
     Ok(())
 }
 
-/// Ends this process without running what the parent registered for its exit.
+/// Exits without running the exit handlers inherited from the parent.
 pub(super) fn exit_now(code: i32) -> ! {
     // SAFETY: `_exit` takes any number and does not return.
-    #[expect(unsafe_code, reason = "_exit has no safe form")]
+    #[expect(unsafe_code, reason = "_exit has no safe wrapper")]
     unsafe {
         libc::_exit(code)
     }
 }
 
-/// Children are reaped by the kernel.
+/// Ignores SIGCHLD, so that the kernel reaps children automatically.
 pub(super) fn ignore_children() -> io::Result<()> {
     set_signal(Signal::SIGCHLD, SigHandler::SigIgn)
 }
 
-/// Gives a signal its default effect.
+/// Restores a signal's default disposition.
 pub(super) fn default_signal(signal: Signal) -> io::Result<()> {
     set_signal(signal, SigHandler::SigDfl)
 }
 
-/// Gives every signal its default effect: an agent that was started in the background of a script ignores some, and what is ignored stays
-/// so in every program that comes after.
+/// Restores the default disposition of every signal. An agent started in the background by a script
+/// ignores some signals, and that is inherited across `exec`.
 pub(super) fn default_signals() {
-    // What the kernel takes for the default effect, without flags or mask.
+    // The kernel's `sigaction` for `SIG_DFL`, with no flags and an empty mask.
     let default = [0_u64; 4];
     for number in 1..=64 {
-        // SAFETY: the action outlives the call, and names no code of ours. The two signals that cannot be set are refused.
+        // SAFETY: the action outlives the call and has no handler function. The kernel rejects
+        // SIGKILL and SIGSTOP.
         #[expect(
             unsafe_code,
-            reason = "the C library refuses the signals that it keeps for itself, and its `posix_spawn` leaves them ignored"
+            reason = "libc's sigaction rejects its internal signals, which its `posix_spawn` leaves ignored"
         )]
         unsafe {
             libc::syscall(libc::SYS_rt_sigaction, number, &raw const default, 0, size_of::<u64>())
@@ -130,27 +138,28 @@ pub(super) fn default_signals() {
 
 fn set_signal(signal: Signal, handler: SigHandler) -> io::Result<()> {
     let action = SigAction::new(handler, SaFlags::empty(), SigSet::empty());
-    // SAFETY: only `SIG_IGN` and `SIG_DFL` are passed, no code of ours runs in a handler.
-    #[expect(unsafe_code, reason = "sigaction has no safe form")]
+    // SAFETY: only `SIG_IGN` and `SIG_DFL` are passed, so no handler function runs.
+    #[expect(unsafe_code, reason = "sigaction has no safe wrapper")]
     unsafe { sigaction(signal, &action) }?;
     Ok(())
 }
 
-/// Waits for one of the blocked signals and gives its number (real-time signals included, which nix's `SigSet::wait` cannot name).
+/// Waits for one of the blocked signals and returns its number. Unlike nix's `SigSet::wait`, this
+/// supports real-time signals.
 pub(super) fn wait_for_signal(blocked: &SigSet) -> i32 {
     let mut number = 0;
-    // SAFETY: both pointers are to live values of the right type.
-    #[expect(unsafe_code, reason = "sigwait has no form that knows real-time signals")]
+    // SAFETY: both pointers refer to live values of the right type.
+    #[expect(unsafe_code, reason = "no safe wrapper of sigwait supports real-time signals")]
     unsafe {
         libc::sigwait(blocked.as_ref(), &raw mut number)
     };
     number
 }
 
-/// Sends a signal by number, real-time signals included.
+/// Sends a signal by number, including real-time signals.
 pub(super) fn send(pid: Pid, number: i32) {
-    // SAFETY: `kill` takes any numbers.
-    #[expect(unsafe_code, reason = "kill has no form that knows real-time signals")]
+    // SAFETY: `kill` accepts any integer arguments.
+    #[expect(unsafe_code, reason = "no safe wrapper of kill supports real-time signals")]
     unsafe {
         libc::kill(pid.as_raw(), number)
     };

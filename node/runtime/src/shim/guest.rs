@@ -1,10 +1,11 @@
-//! A guest: a process that joins a running container, as a check or because a user asked for it.
+//! Starts a process inside a running container, for a probe or for `exec`.
 //!
-//! It is what the container's own process is: same privileges, environment, limits and namespaces. It is in a control group of its own below
-//! the container's, so that all that it starts can be killed.
+//! The process has the same privileges, environment, limits and namespaces as the container's main
+//! process. It runs in its own child cgroup, so that all its descendants can be killed.
 //!
-//! Until its program is executed, the forked process is a copy of this one that the container's processes can see. It cannot be looked into
-//! (it is not dumpable), and its program cannot be written (see [`super`]).
+//! Until it calls `exec`, the forked process is a copy of the shim that is visible inside the
+//! container. It is not dumpable, so its memory cannot be read, and its binary cannot be
+//! overwritten (see [`super`]).
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -24,27 +25,27 @@ use crate::process_id::ProcessId;
 use crate::record::{self, Folder, Record, Started};
 use crate::spec::{self, Process};
 
-/// Longest wait at once; the caller looks again.
+/// The maximum duration of one wait. Callers loop.
 const LONG: Duration = Duration::from_secs(60);
 
-/// The container that a guest joins.
+/// The running container that a process joins.
 pub(super) struct House {
     pub(super) record: Record,
     pub(super) init: ProcessId,
-    /// PID 1.
+    /// A pidfd for the container's PID 1.
     pub(super) process: OwnedFd,
 }
 
 impl House {
-    /// The container of a folder; none when it has ended.
+    /// Loads the container from its directory. Returns `None` if it has exited.
     pub(super) fn find(folder: &Folder) -> io::Result<Option<Self>> {
-        let unknown = || io::Error::other("nothing is known of this container");
+        let unknown = || io::Error::other("the container's state files are missing");
         let record: Record = record::load(&folder.container())?.ok_or_else(unknown)?;
         let started: Started = record::load(&folder.state())?.ok_or_else(unknown)?;
         Ok(started.init.open().map(|process| Self { record, init: started.init, process }))
     }
 
-    /// What a process with this program is to be.
+    /// Returns the container's process settings with `args` as the command.
     pub(super) fn credentials(&self, args: &[String]) -> io::Result<Process> {
         let folder = format!("/proc/{}/root", self.init.pid);
         let root = rustix::fs::open(folder, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
@@ -53,17 +54,17 @@ impl House {
     }
 }
 
-/// The standard streams of a guest.
+/// The standard streams of the new process.
 pub(super) struct Streams<'a> {
-    /// Without one it reads nothing.
+    /// If `None`, stdin is empty.
     pub(super) input: Option<BorrowedFd<'a>>,
     pub(super) output: BorrowedFd<'a>,
     pub(super) errors: BorrowedFd<'a>,
-    /// They are a terminal, which becomes the guest's own.
+    /// Whether the streams are a terminal, which becomes the controlling terminal.
     pub(super) terminal: bool,
 }
 
-/// See the module.
+/// A process to start inside a running container.
 pub(super) struct Guest<'a> {
     pub(super) house: &'a House,
     pub(super) credentials: Process,
@@ -71,17 +72,18 @@ pub(super) struct Guest<'a> {
 }
 
 impl Guest<'_> {
-    /// Starts it. The pipe has the reason when it did not get into the container, and ends once the program is executed.
+    /// Starts the process. The returned pipe carries an error message if the process failed to
+    /// enter the container, and is closed on `exec`.
     pub(super) fn start(&self, streams: &Streams<'_>) -> io::Result<(Pid, File)> {
         let (failure, writer) = pipe_with(PipeFlags::CLOEXEC)?;
         nix::sys::prctl::set_dumpable(false)?;
-        // Only children enter it; a container that has ended takes none.
+        // Only children enter the PID namespace. The fork fails if the container has exited.
         setns(&self.house.process, CloneFlags::CLONE_NEWPID)?;
         let child = fork::child(|| self.enter(streams, &writer))?;
         Ok((child, File::from(failure)))
     }
 
-    /// Becomes the program.
+    /// Enters the container and executes the program. Returns an exit code only on failure.
     fn enter(&self, streams: &Streams<'_>, failure: &OwnedFd) -> i32 {
         if let Err(error) = self.prepare(streams) {
             if let Ok(pipe) = failure.try_clone() {
@@ -95,7 +97,8 @@ impl Guest<'_> {
         failure.code
     }
 
-    /// Into the group first: from then on it can be killed whatever happens.
+    /// Joins the container. The cgroup comes first, so that the process can be killed whatever
+    /// happens next.
     fn prepare(&self, streams: &Streams<'_>) -> io::Result<()> {
         self.group.join()?;
         std::fs::write("/proc/self/oom_score_adj", "0")?;
@@ -108,7 +111,8 @@ impl Guest<'_> {
         setns(&self.house.process, all)?;
         match streams.input {
             Some(input) => nix::unistd::dup2_stdin(input)?,
-            // The host's `/dev/null` must not come in: root in there could change its owner and mode.
+            // Do not pass in the host's `/dev/null`, because root in the container could change its
+            // owner and mode.
             None => nix::unistd::dup2_stdin(rustix::pipe::pipe()?.0)?,
         }
         if streams.terminal {
@@ -123,16 +127,16 @@ impl Guest<'_> {
     }
 }
 
-/// A child's descriptor, which says when it ends.
+/// Opens a pidfd for a child, which becomes readable when it exits.
 pub(super) fn process(child: Pid) -> io::Result<OwnedFd> {
-    let raw = rustix::process::Pid::from_raw(child.as_raw()).ok_or_else(|| io::Error::other("no process"))?;
+    let raw = rustix::process::Pid::from_raw(child.as_raw()).ok_or_else(|| io::Error::other("invalid process ID"))?;
     Ok(rustix::process::pidfd_open(raw, rustix::process::PidfdFlags::empty())?)
 }
 
-/// Waits until one of some descriptors has something to say, or hangs up. Which of them do.
+/// Waits until a descriptor is ready or closed, and returns which ones are.
 pub(super) fn wait<const N: usize>(fds: [(BorrowedFd<'_>, PollFlags); N], time: Duration) -> io::Result<[bool; N]> {
     let mut fds = fds.map(|(fd, events)| PollFd::new(fd, events));
-    // Rounded up, so that nothing is waited for again and again in the last millisecond.
+    // Round up to avoid spinning during the last millisecond.
     let time = PollTimeout::try_from(time.min(LONG) + Duration::from_millis(1)).unwrap_or(PollTimeout::MAX);
     match poll(&mut fds, time) {
         Ok(_) | Err(nix::errno::Errno::EINTR) => Ok(fds.map(|fd| fd.any().unwrap_or(false))),

@@ -1,7 +1,9 @@
-//! PID 1 of a container, and the last steps before its program. The launcher calls this inside the finished container.
+//! The container's PID 1 and the last steps before its command runs. The launcher calls this inside
+//! the finished container.
 //!
-//! As init it runs the program as its child, passes every signal on to it, reaps whatever is orphaned, and ends with the program's code:
-//! the kernel then kills what is left. Otherwise the program becomes PID 1 itself.
+//! In init mode, PID 1 runs the command as its child, forwards all signals to it, reaps orphans,
+//! and exits with the command's exit code. The kernel then kills the remaining processes. Otherwise
+//! the command itself becomes PID 1.
 
 use std::os::fd::{AsFd as _, OwnedFd};
 
@@ -13,25 +15,27 @@ use super::launch::LaunchError;
 use super::{credentials, fork, program, slim, stdio};
 use crate::spec::Process;
 
-/// Exit code when the container could not be made what it has to be, as docker uses it.
+/// The exit code when the container could not be set up, as in Docker.
 pub(crate) const NOT_STARTED: i32 = 128;
 
-/// Runs the program. `keeper` hears why it did not start; through `console` its terminal is handed out, if it has one.
+/// Runs the command. Start errors are reported on the monitor's socket `keeper`. If the container
+/// has a terminal, its master side is sent through `console`.
 pub(super) fn run(process: &Process, as_init: bool, keeper: &OwnedFd, console: Option<&OwnedFd>) -> i32 {
     let terminal = match console.map(|console| stdio::make_terminal(console, process.uid)).transpose() {
         Ok(terminal) => terminal,
-        Err(error) => return report(keeper, format!("cannot make its terminal: {error}"), NOT_STARTED),
+        Err(error) => return report(keeper, format!("cannot create the container's terminal: {error}"), NOT_STARTED),
     };
-    // Before any path of the user's is followed: each descriptor of the host is a way there through `/proc` (CVE-2024-21626).
+    // Close descriptors before following any user-supplied path, because each host descriptor is an
+    // escape route through `/proc` (CVE-2024-21626).
     let kept: Vec<_> = std::iter::once(keeper).chain(&terminal).map(|kept| kept.as_fd()).collect();
     if let Err(error) = fork::close_all_but(&kept).and_then(|()| credentials::apply(process)) {
-        return report(keeper, format!("cannot give the process its user and privileges: {error}"), NOT_STARTED);
+        return report(keeper, format!("cannot set the user and privileges of the container's process: {error}"), NOT_STARTED);
     }
     let execute = || execute(process, terminal.as_ref(), keeper);
     if !as_init {
         return execute();
     }
-    // What `ps` in the container shows.
+    // This is the name that `ps` shows in the container.
     let _ = nix::sys::prctl::set_name(c"init");
     let all = SigSet::all();
     match all.thread_block().map_err(Into::into).and_then(|()| fork::to_execute(execute)) {
@@ -40,12 +44,13 @@ pub(super) fn run(process: &Process, as_init: bool, keeper: &OwnedFd, console: O
     }
 }
 
-/// Becomes the program.
+/// Executes the command. Returns an exit code only on failure.
 fn execute(process: &Process, terminal: Option<&OwnedFd>, keeper: &OwnedFd) -> i32 {
     if let Some(Err(error)) = terminal.map(stdio::enter_terminal) {
-        return report(keeper, format!("cannot use its terminal: {error}"), NOT_STARTED);
+        return report(keeper, format!("cannot set the container's controlling terminal: {error}"), NOT_STARTED);
     }
-    // Rust ignores SIGPIPE, the keeper blocks SIGCHLD, the init blocks all: the program starts with none of that.
+    // Reset signal state: Rust ignores SIGPIPE, the monitor blocks SIGCHLD, and the init blocks all
+    // signals.
     fork::default_signals();
     let _ = SigSet::empty().thread_set_mask();
     let failure = program::execute(&process.args, &process.env);
@@ -57,9 +62,11 @@ fn report(keeper: &OwnedFd, reason: String, code: i32) -> i32 {
     code
 }
 
-/// The life of the init: system calls only. It holds no memory but its stack, for there is one in every container.
+/// The init's main loop. It only makes system calls and frees all memory except its stack, because
+/// every container has an init.
 fn attend(program: Pid, all: SigSet) -> ! {
-    // The end of its socket tells the keeper that the program runs. The streams stay: a keeper that takes over finds the log's pipes here.
+    // Closing the socket signals to the monitor that the command is running. The standard streams
+    // stay open so that a replacement monitor can find the log pipes.
     let _ = fork::close_all_but(&[]);
     slim::slim_without_heap(|| {
         loop {

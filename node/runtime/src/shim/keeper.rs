@@ -1,6 +1,7 @@
-//! The parent of one container: pumps its output into the log, waits for its end, writes it down, removes the control group.
+//! The container monitor, which is the parent of one container. It copies the container's output to
+//! the log, waits for it to exit, records the exit and removes its cgroup.
 //!
-//! It allocates little and never waits for anybody but the container, so that there can be thousands.
+//! A host can run thousands of monitors, so each allocates little and blocks only on its container.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -23,31 +24,34 @@ use crate::log::writer::LogWriter;
 use crate::process_id::ProcessId;
 use crate::record::{self, Exit, Folder, Record, Started};
 
-/// Bytes taken from a container's stream at once.
+/// The size of one read from a container's stream.
 const CHUNK: usize = 8 * 1024;
 
-/// How much less of a processor a keeper asks for when it clears up: a tenth.
+/// The nice increment during cleanup, which gives the monitor about a tenth of the normal CPU
+/// weight.
 const YIELDING: i32 = 10;
 
-/// Exit code when it is not known.
+/// The exit code reported when the real one is unknown.
 pub(crate) const UNKNOWN_CODE: i32 = 255;
 
-/// What comes along with a start.
+/// The data and descriptors that accompany a start request.
 pub(super) enum Given {
-    /// How long each of its secrets and configs is, and the file with them.
+    /// The size of each secret and config, and the file that holds their contents.
     Values(Vec<usize>, Vec<OwnedFd>),
-    /// The streams of a caller, and whether the container's input ends with his.
+    /// The streams of an attached client, and whether the container's stdin closes with the
+    /// client's.
     Caller(Vec<OwnedFd>, bool),
 }
 
-/// Starts the container in a folder and stays with it. The result is the keeper's own exit code.
+/// Starts the container in a directory and monitors it until it exits. Returns the monitor's own
+/// exit code.
 pub(super) fn start(folder: &Folder, void: &Void, given: Given, reply: OwnedFd) -> i32 {
     let prepared = || {
         let lock = lock(folder)?;
         if folder.state().exists() {
-            return Err(io::Error::other("it was started before"));
+            return Err(io::Error::other("it has already been started"));
         }
-        let record: Record = record::load(&folder.container())?.ok_or_else(|| io::Error::other("there is no container.json"))?;
+        let record: Record = record::load(&folder.container())?.ok_or_else(|| io::Error::other("container.json is missing"))?;
         Ok((lock, stdio::connect(&record.config.spec.container)?, record, child_signals()?))
     };
     let (lock, (mut ours, mut streams, terminal), record, children) = match prepared() {
@@ -62,7 +66,8 @@ pub(super) fn start(folder: &Folder, void: &Void, given: Given, reply: OwnedFd) 
         Given::Values(sizes, contents) => (sizes, contents),
         Given::Caller(mut callers, once) => {
             if let Some((input, theirs)) = callers.first_mut().zip(streams.input.as_mut()).filter(|_| once) {
-                // The keeper is left with a pipe that nobody writes to.
+                // Give the client's pipe directly to the container. The monitor keeps the unused
+                // pipe.
                 std::mem::swap(input, theirs);
                 ours.input = None;
             }
@@ -84,7 +89,8 @@ pub(super) fn start(folder: &Folder, void: &Void, given: Given, reply: OwnedFd) 
     0
 }
 
-/// The container's PID 1, if it came to exist, and what the agent is told. Nothing is left of one that did not.
+/// Launches the container. Returns its PID 1, if one was created, and the reply for the agent. If
+/// setup fails, the process and the cgroup are cleaned up.
 fn launch(launch: Launch<'_>) -> (Option<Pid>, Reply) {
     let (folder, record) = (launch.folder, launch.record);
     let made = launch
@@ -100,7 +106,7 @@ fn launch(launch: Launch<'_>) -> (Option<Pid>, Reply) {
     }
 }
 
-/// Writes the state: from here on the container exists.
+/// Writes `state.json`, after which the container counts as started.
 fn announce(folder: &Folder, init: Pid) -> Result<Started, LaunchError> {
     let identify = |pid: Pid| ProcessId::of(pid.as_raw()).map_err(failed("find the container's process"));
     let started = Started { keeper: identify(Pid::this())?, init: identify(init)?, at: now_ns() / 1_000_000 };
@@ -108,23 +114,24 @@ fn announce(folder: &Folder, init: Pid) -> Result<Started, LaunchError> {
     Ok(started)
 }
 
-/// Says that a start is under way.
+/// Takes the lock that marks a start as in progress.
 fn lock(folder: &Folder) -> io::Result<File> {
     let file = File::open(folder.lock())?;
     rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)?;
     Ok(file)
 }
 
-/// Takes over a container whose keeper was killed: goes on with the log, and notices the end, whose code nobody can know.
+/// Adopts a container whose monitor was killed. Logging resumes and the exit is detected, but the
+/// exit code is unavailable.
 pub(super) fn adopt(folder: &Folder, reply: OwnedFd) -> i32 {
     let loaded = record::load::<Record>(&folder.container()).and_then(|record| Ok((record, record::load::<Started>(&folder.state())?)));
     let Ok((Some(record), Some(started))) = loaded else {
-        message::reply(&reply, &Reply::Failed("nothing is known of this container".to_owned()));
+        message::reply(&reply, &Reply::Failed("the container's state files are missing".to_owned()));
         return 1;
     };
     let Ok(keeper_id) = ProcessId::of(std::process::id().cast_signed()) else { return 1 };
     let started = Started { keeper: keeper_id, ..started };
-    // The socket must accept clients as soon as the state names this keeper.
+    // The socket must accept clients as soon as the state file names this monitor.
     let attached = Attached::new(folder);
     if let Err(error) = record::save(&folder.state(), &started, false) {
         message::reply(&reply, &Reply::Failed(format!("cannot write the container's state: {error}")));
@@ -139,7 +146,7 @@ pub(super) fn adopt(folder: &Folder, reply: OwnedFd) -> i32 {
     0
 }
 
-/// Where its output is kept, if it is.
+/// Opens the container's log, unless logging is disabled.
 fn log(folder: &Folder, record: &Record) -> Option<LogWriter> {
     let is_kept = record.config.spec.container.logging.driver != LogDriver::None;
     is_kept.then(|| LogWriter::open(&folder.0, record.log).ok()).flatten()
@@ -166,7 +173,7 @@ impl<'a> Keeper<'a> {
         Self { folder, record, ours, log: None, attached }
     }
 
-    /// Stays until the own child ended.
+    /// Monitors a container that is this process's child until it exits.
     fn keep_child(mut self, init: Pid, children: &SignalFd) {
         let code = loop {
             if let Some(code) = reap(init, children) {
@@ -177,7 +184,7 @@ impl<'a> Keeper<'a> {
         self.end(code, None);
     }
 
-    /// Stays until a process that is not a child ended.
+    /// Monitors an adopted container, which is not a child, until it exits.
     fn keep_stranger(mut self, init: ProcessId) {
         let Some(process) = init.open() else {
             return self.end(UNKNOWN_CODE, Some(UNKNOWN_END.to_owned()));
@@ -188,14 +195,14 @@ impl<'a> Keeper<'a> {
         self.end(UNKNOWN_CODE, Some(UNKNOWN_END.to_owned()));
     }
 
-    /// Waits for output or for `other`, and takes the output.
+    /// Waits until there is output or `other` is readable, and processes any output.
     fn pump(&mut self, other: std::os::fd::BorrowedFd<'_>) {
         let mut fds = vec![PollFd::new(other, PollFlags::POLLIN)];
         let readers = self.ours.readers.iter().flatten().filter(|_| !self.attached.is_behind());
         fds.extend(readers.map(|reader| PollFd::new(reader.as_fd(), PollFlags::POLLIN)));
         let own = fds.len();
         fds.extend(self.attached.awaited());
-        // An error is a signal or a momentary lack of memory: the loop looks again.
+        // An error means a signal or a temporary lack of memory. The caller's loop retries.
         let _ = poll(&mut fds, PollTimeout::NONE);
         let is_called = fds[own..].iter().any(|fd| fd.any().unwrap_or(true));
         drop(fds);
@@ -207,7 +214,7 @@ impl<'a> Keeper<'a> {
         }
     }
 
-    /// Takes what the streams have now.
+    /// Reads one chunk from each stream without blocking.
     fn drain(&mut self) {
         let mut chunk = [0; CHUNK];
         for number in 0..2 {
@@ -226,9 +233,11 @@ impl<'a> Keeper<'a> {
         }
     }
 
-    /// The container is gone: the rest of its output, its control group, and the record of its end, in that order.
+    /// Cleans up after the container has exited: drains its output, removes its cgroup, and then
+    /// records the exit.
     fn end(mut self, code: i32, error: Option<String>) {
-        // Hundreds may end at once, and the daemon beside them must still be heard by its peers.
+        // Lower the priority. Hundreds of containers may exit at once, and the daemon must stay
+        // responsive to its peers.
         let _ = rustix::process::nice(YIELDING);
         while self.has_output() {
             self.drain();
@@ -239,7 +248,7 @@ impl<'a> Keeper<'a> {
         let oom = code != 0 && self.record.layout.oom_kills(&self.record.cgroup) > 0;
         remove_cgroup(self.record);
         let exit = Exit { code, oom, at: now_ns() / 1_000_000, error };
-        // Without this file the agent reports an unknown end: it is all that can be done on a full disk.
+        // If this fails, for example on a full disk, the agent reports an unknown exit.
         let _ = record::save(&self.folder.exit(), &exit, self.record.config.is_lasting());
         self.attached.part();
     }
@@ -251,7 +260,8 @@ impl<'a> Keeper<'a> {
     }
 }
 
-/// The kernel may take a moment to let go of a group whose processes just ended.
+/// Removes the cgroup with retries, because it can stay busy briefly after its processes have
+/// exited.
 fn remove_cgroup(record: &Record) {
     for _ in 0..50 {
         if record.layout.remove(&record.cgroup).is_ok() {
@@ -262,10 +272,10 @@ fn remove_cgroup(record: &Record) {
     }
 }
 
-/// What is said of a container whose end nobody saw.
-pub(crate) const UNKNOWN_END: &str = "its end was not seen: the exit code is not known";
+/// The error reported for a container whose exit was not observed.
+pub(crate) const UNKNOWN_END: &str = "the container's exit was not observed, so its exit code is unknown";
 
-/// Waits for children that ended; the exit code once `init` is among them.
+/// Reaps exited children. Returns the exit code of `init` if it is among them.
 fn reap(init: Pid, children: &SignalFd) -> Option<i32> {
     while let Ok(Some(_)) = children.read_signal() {}
     let mut code = None;

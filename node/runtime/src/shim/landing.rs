@@ -1,7 +1,9 @@
-//! Where things land in a container's files: an image's links may lead elsewhere than a path reads. Called by the launcher.
+//! Resolves paths safely inside a container's root, where the image's symlinks can redirect them.
+//! Used by the launcher.
 //!
-//! Links are followed here, the place is judged, and then it is opened without following any. So a link that another container puts into a shared
-//! volume meanwhile fails the start, and leads nowhere. Nothing may cover what the kernel shows in `proc` and `sys`.
+//! Symlinks are resolved here, the result is validated, and it is then opened without following
+//! symlinks. If another container plants a symlink in a shared volume in between, the start fails
+//! instead of following it. Nothing may be mounted over `/proc` or `/sys`.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -12,40 +14,40 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, mkdirat, mknodat, openat2, readlinkat, statat};
 use rustix::io::Errno;
 
-/// Where the runtime mounts file systems of its own.
+/// The directories where the runtime mounts kernel file systems.
 const SYSTEM: [&str; 3] = ["dev", "proc", "sys"];
-/// Links that the kernel follows in one path.
+/// The kernel's limit on symlinks in one path resolution.
 const LINKS: usize = 40;
 
-/// Refuses a root whose system folders are no plain ones.
+/// Rejects a root in which `/dev`, `/proc` or `/sys` is not a real directory.
 pub(super) fn check(root: BorrowedFd<'_>) -> Result<(), String> {
     for name in SYSTEM {
         match statat(root, name, AtFlags::SYMLINK_NOFOLLOW) {
             Err(Errno::NOENT) => {}
             Ok(stat) if FileType::from_raw_mode(stat.st_mode) == FileType::Directory => {}
-            Ok(_) => return Err(format!("the image is refused: its /{name} is no plain folder")),
-            Err(error) => return Err(format!("cannot look at the image's /{name}: {error}")),
+            Ok(_) => return Err(format!("invalid image: /{name} is not a directory")),
+            Err(error) => return Err(format!("cannot stat /{name} in the image: {error}")),
         }
     }
     Ok(())
 }
 
-/// Where a mount that was asked for lands, unless nothing may be mounted there.
+/// Resolves the target of a requested mount. Fails if mounting there is forbidden.
 pub(super) fn of_mount(root: BorrowedFd<'_>, target: &str) -> Result<PathBuf, String> {
-    let place = place(root, Path::new(target)).map_err(|error| format!("cannot follow the mount target `{target}`: {error}"))?;
+    let place = place(root, Path::new(target)).map_err(|error| format!("cannot resolve the mount target `{target}`: {error}"))?;
     if ["", "dev"].map(Path::new).contains(&place.as_path()) || place.starts_with("proc") || place.starts_with("sys") {
-        return Err(format!("the mount target `{target}` is /{} in this image: nothing can be mounted there", place.display()));
+        return Err(format!("the mount target `{target}` resolves to /{} in this image, where mounts are not allowed", place.display()));
     }
     Ok(place)
 }
 
-/// Opens a place, which has no link on its way.
+/// Opens a resolved path. Fails if it contains a symlink.
 pub(super) fn open(root: BorrowedFd<'_>, place: &Path) -> Result<OwnedFd, Errno> {
     let place = if place.as_os_str().is_empty() { Path::new(".") } else { place };
     openat2(root, place, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS)
 }
 
-/// Opens a place. Where it is missing it is made, with the folders above it.
+/// Opens a resolved path, creating it and its parents if necessary.
 pub(super) fn ensure(root: BorrowedFd<'_>, place: &Path, is_folder: bool) -> io::Result<OwnedFd> {
     match open(root, place) {
         Err(Errno::NOENT) => {}
@@ -57,33 +59,34 @@ pub(super) fn ensure(root: BorrowedFd<'_>, place: &Path, is_folder: bool) -> io:
         false => mknodat(parent.as_fd(), name, FileType::RegularFile, Mode::from_raw_mode(0o644), 0),
     };
     match made {
-        // In a volume, another container may have been faster.
+        // In a volume, another container may have created it first.
         Ok(()) | Err(Errno::EXIST) => Ok(open(root, place)?),
         Err(error) => Err(error.into()),
     }
 }
 
-/// The folder of a place, made where it is missing, and its name there.
+/// Returns the parent directory of a resolved path, creating it if necessary, and the file name.
 pub(super) fn parent<'a>(root: BorrowedFd<'_>, place: &'a Path) -> io::Result<(OwnedFd, &'a OsStr)> {
     let (parent, name) = place.parent().zip(place.file_name()).ok_or(Errno::INVAL)?;
     Ok((ensure(root, parent, true)?, name))
 }
 
-/// Makes a folder where it is missing, wherever its path leads.
+/// Resolves a path and creates a directory there if it does not exist.
 pub(super) fn ensure_dir(root: BorrowedFd<'_>, path: &str) -> io::Result<()> {
     let folder = ensure(root, &place(root, Path::new(path))?, true)?;
     if is_folder(&folder)? { Ok(()) } else { Err(Errno::NOTDIR.into()) }
 }
 
-/// Whether what is open is a folder.
+/// Returns whether a descriptor refers to a directory.
 pub(super) fn is_folder(open: &OwnedFd) -> io::Result<bool> {
     Ok(FileType::from_raw_mode(rustix::fs::fstat(open)?.st_mode) == FileType::Directory)
 }
 
-/// Where a path leads inside the root, relative to it. What is missing there leads where it reads.
+/// Resolves the symlinks in a path as if `root` were `/`, and returns the result relative to
+/// `root`. Missing components are kept as they are.
 ///
 /// # Errors
-/// When links lead in circles, or the disk fails.
+/// Fails on a symlink loop or an I/O error.
 pub fn place(root: BorrowedFd<'_>, path: &Path) -> Result<PathBuf, Errno> {
     let parts = |path: &Path| path.iter().rev().map(OsStr::to_owned).collect::<Vec<OsString>>();
     let (mut left, mut reached, mut links) = (parts(path), PathBuf::new(), 0);

@@ -1,7 +1,9 @@
-//! The launcher: a process that is born in new namespaces, makes a container around itself, and becomes its PID 1. Called by the keeper.
+//! The launcher: a process that the monitor creates in new namespaces. It sets up the container
+//! from the inside and becomes its PID 1.
 //!
-//! It tells its keeper when the container is made, and waits. The keeper writes down that it exists, and only then its program runs: nothing
-//! runs that an agent could not find. A launcher whose keeper has died ends.
+//! When the setup is complete, the launcher notifies the monitor and waits. The command runs only
+//! after the monitor has written the state file, so nothing runs that the agent could not find. The
+//! launcher exits if the monitor dies.
 
 use std::fs::File;
 use std::io;
@@ -20,18 +22,18 @@ use crate::docker_socket;
 use crate::record::{Folder, Record};
 use crate::spec::{self, Network, Process, Spec, SpecError};
 
-/// Longest reason that a launcher gives, in bytes.
+/// The maximum size of an error message from the launcher.
 const REASON: usize = 2048;
-/// What a launcher or its keeper says when all is well so far.
+/// The packet with which the launcher and the monitor signal success to each other.
 const GO_ON: &[u8] = b"+";
 
-/// Why a container did not start.
+/// The reason why a container did not start.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LaunchError {
-    /// The spec, the image or the program: it would fail again.
+    /// A problem with the spec, the image or the command. Retrying will not help.
     #[error("{0}")]
     Rejected(String),
-    /// This host, this time.
+    /// A possibly temporary failure on this host.
     #[error("{0}")]
     Failed(String),
 }
@@ -52,52 +54,52 @@ impl From<LaunchError> for Reply {
 }
 
 impl LaunchError {
-    /// Tells the keeper, if he still listens.
+    /// Sends the error to the monitor, if it is still running.
     pub(super) fn tell(&self, keeper: &OwnedFd) {
         let packet = format!("{}{self}", if matches!(self, Self::Rejected(_)) { 'R' } else { 'F' });
         let _ = message::post(keeper.as_fd(), packet.as_bytes(), &[]);
     }
 }
 
-/// Names what was being done when a call failed.
+/// Returns a function that wraps an error with the action that failed.
 pub(super) fn failed<E: std::fmt::Display>(what: &'static str) -> impl FnOnce(E) -> LaunchError {
     move |error| LaunchError::Failed(format!("cannot {what}: {error}"))
 }
 
-/// What a container is made of.
+/// The inputs for launching a container.
 pub(super) struct Launch<'a> {
     pub(super) folder: &'a Folder,
     pub(super) record: &'a Record,
     pub(super) void: &'a Void,
-    /// How long the contents of its secrets and configs are, and the file with them.
+    /// The size of each secret and config, and the file that holds their contents.
     pub(super) values: (Vec<usize>, Vec<OwnedFd>),
     pub(super) streams: Theirs,
 }
 
-/// A launcher, as its keeper has it.
+/// The monitor's handle to a launcher.
 pub(super) struct Launcher {
     pub(super) pid: Pid,
     socket: OwnedFd,
 }
 
 impl Launcher {
-    /// Waits until the container is made.
+    /// Waits until the container is set up.
     pub(super) fn made(&self) -> Result<(), LaunchError> {
         self.hear()?
             .then_some(())
-            .ok_or_else(|| LaunchError::Failed("it was killed while it was made: is its memory limit too low?".to_owned()))
+            .ok_or_else(|| LaunchError::Failed("the container was killed during setup; its memory limit may be too low".to_owned()))
     }
 
-    /// Lets its program run, and waits until that is executed: the socket closes by itself then.
+    /// Lets the command run and waits for the `exec`, which closes the socket.
     pub(super) fn run(self) -> Result<(), LaunchError> {
-        message::post(self.socket.as_fd(), GO_ON, &[]).map_err(failed("reach its first process"))?;
+        message::post(self.socket.as_fd(), GO_ON, &[]).map_err(failed("contact the container's init process"))?;
         self.hear().map(drop)
     }
 
-    /// Whether it is still there.
+    /// Receives the launcher's next packet. Returns false if the socket was closed.
     fn hear(&self) -> Result<bool, LaunchError> {
         let mut packet = [0; REASON];
-        let (length, _) = message::collect(self.socket.as_fd(), &mut packet).map_err(failed("hear of its first process"))?;
+        let (length, _) = message::collect(self.socket.as_fd(), &mut packet).map_err(failed("read the status of the container's init process"))?;
         match &packet[..length] {
             [b'R', reason @ ..] => Err(LaunchError::Rejected(String::from_utf8_lossy(reason).into_owned())),
             [b'F', reason @ ..] => Err(LaunchError::Failed(String::from_utf8_lossy(reason).into_owned())),
@@ -107,15 +109,16 @@ impl Launcher {
 }
 
 impl Launch<'_> {
-    /// Makes the control group and the launcher.
+    /// Creates the cgroup and forks the launcher.
     pub(super) fn begin(self) -> Result<Launcher, LaunchError> {
         let Record { layout, cgroup, .. } = self.record;
-        layout.make(self.record).map_err(failed("make its control group"))?;
-        // To fill a volume is none of the container's work, and must not meet its limits.
+        layout.make(self.record).map_err(failed("create the container's cgroup"))?;
+        // Populating a volume must not count against the container's limits, so in that case the
+        // launcher joins the cgroup later.
         let group = layout.unified(cgroup).filter(|_| !stage::is_needed(self.record)).map(File::open);
-        let group = group.transpose().map_err(failed("open its control group"))?;
-        let (socket, keeper) = message::pair().map_err(failed("make a socket"))?;
-        match fork::split(self.namespaces(), group.as_ref()).map_err(failed("make its first process"))? {
+        let group = group.transpose().map_err(failed("open the container's cgroup"))?;
+        let (socket, keeper) = message::pair().map_err(failed("create a socket pair"))?;
+        match fork::split(self.namespaces(), group.as_ref()).map_err(failed("create the container's init process"))? {
             Some(pid) => Ok(Launcher { pid, socket }),
             None => {
                 drop(socket);
@@ -124,7 +127,8 @@ impl Launch<'_> {
         }
     }
 
-    /// Those that it is born in. Its mounts and its control groups come later.
+    /// Returns the namespaces to create at fork. The mount, network and cgroup namespaces are
+    /// entered later.
     fn namespaces(&self) -> CloneFlags {
         let isolation = &self.record.config.spec.container.isolation;
         let kinds =
@@ -132,7 +136,7 @@ impl Launch<'_> {
         kinds.into_iter().filter(|(shared, _)| !isolation.has(*shared)).map(|(_, flag)| flag).collect()
     }
 
-    /// The life of the launcher. The result is the container's exit code.
+    /// The launcher's main function. Returns the container's exit code.
     fn run(mut self, is_in_group: bool, keeper: &OwnedFd) -> i32 {
         let process = match self.make(is_in_group) {
             Ok(process) => process,
@@ -145,34 +149,35 @@ impl Launch<'_> {
         if !matches!(answer, Ok((1, _))) {
             return init::NOT_STARTED;
         }
-        // It closes all descriptors, so their owners must never be dropped.
+        // `init::run` closes all descriptors, so exit without dropping their owners.
         fork::exit_now(init::run(&process, self.record.config.spec.container.init, keeper, self.streams.console.as_ref()))
     }
 
     fn make(&mut self, is_in_group: bool) -> Result<Process, LaunchError> {
         let Record { layout, cgroup, config, .. } = self.record;
-        // What can look into this process could use its descriptors of the host.
-        nix::sys::prctl::set_dumpable(false).and_then(|()| nix::unistd::setsid()).map_err(failed("set its first process apart"))?;
+        // A process that could inspect this one could use its host descriptors.
+        nix::sys::prctl::set_dumpable(false).and_then(|()| nix::unistd::setsid()).map_err(failed("isolate the container's init process"))?;
         let (root, spec) = self.gather()?;
         let groups =
-            layout.entrance(layout.folders(cgroup).into_iter().filter(|_| !is_in_group)).map_err(failed("open its control group"))?;
-        std::fs::write("/proc/self/oom_score_adj", spec.process.oom_score.to_string()).map_err(failed("set its OOM score"))?;
-        enter_network(spec::network(self.record)).map_err(failed("enter its network"))?;
-        name(&spec).map_err(failed("give it its host name"))?;
+            layout.entrance(layout.folders(cgroup).into_iter().filter(|_| !is_in_group)).map_err(failed("open the container's cgroup"))?;
+        std::fs::write("/proc/self/oom_score_adj", spec.process.oom_score.to_string()).map_err(failed("set the container's OOM score"))?;
+        enter_network(spec::network(self.record)).map_err(failed("enter the container's network namespace"))?;
+        name(&spec).map_err(failed("set the container's hostname"))?;
         let null = files::enter(self.void, root.as_fd(), &spec)?;
-        groups.enter().map_err(failed("enter its control group"))?;
+        groups.enter().map_err(failed("join the container's cgroup"))?;
         if !config.spec.container.isolation.has(Shared::Cgroup) {
-            unshare(CloneFlags::CLONE_NEWCGROUP).map_err(failed("hide the other control groups"))?;
+            unshare(CloneFlags::CLONE_NEWCGROUP).map_err(failed("create the container's cgroup namespace"))?;
         }
-        self.streams.take(&null, spec.process.uid).map_err(failed("give it its streams"))?;
+        self.streams.take(&null, spec.process.uid).map_err(failed("set up the container's standard streams"))?;
         Ok(spec.process)
     }
 
-    /// What is done while the host's files and network are still in reach.
+    /// Performs the steps that need the host's file system and network. Returns the root mount and
+    /// the spec.
     fn gather(&mut self) -> Result<(OwnedFd, Spec), LaunchError> {
         let is_staged = stage::is_needed(self.record);
         if is_staged {
-            stage::enter(self.folder).map_err(failed("mount a file system in memory"))?;
+            stage::enter(self.folder).map_err(failed("mount the staging tmpfs"))?;
         }
         let root = root::make(self.folder, self.record, is_staged).map_err(failed("mount the root file system"))?;
         landing::check(root.as_fd()).map_err(LaunchError::Rejected)?;
@@ -184,16 +189,17 @@ impl Launch<'_> {
         Ok((root, spec))
     }
 
-    /// Puts its secrets, configs and volumes on the stage; the result is what its process gets of them as variables.
+    /// Puts the secrets, configs and volumes in the staging directory. Returns the secrets that are
+    /// passed as environment variables.
     fn unpack(&mut self, root: BorrowedFd<'_>) -> Result<Vec<String>, LaunchError> {
         let ((sizes, file), wanted) = (std::mem::take(&mut self.values), &self.record.config.spec.container.values);
-        let contents = Contents::of(wanted, &sizes, file).map_err(failed("read its secrets and configs"))?;
-        values::unpack(&self.folder.values(), &contents).map_err(failed("give it its secrets and configs"))?;
+        let contents = Contents::of(wanted, &sizes, file).map_err(failed("read the container's secrets and configs"))?;
+        values::unpack(&self.folder.values(), &contents).map_err(failed("write the container's secrets and configs"))?;
         volumes::stage(self.folder, self.record, root, &contents)?;
         if self.record.docker_socket.is_some() {
-            std::os::unix::fs::symlink(docker_socket::inside(), self.folder.socket_link()).map_err(failed("give it docker's socket"))?;
+            std::os::unix::fs::symlink(docker_socket::inside(), self.folder.socket_link()).map_err(failed("create the symlink to the Docker socket"))?;
         }
-        contents.variables().map_err(failed("give it its secrets"))
+        contents.variables().map_err(failed("read the secrets for the container's environment"))
     }
 }
 

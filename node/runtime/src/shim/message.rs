@@ -1,5 +1,8 @@
-//! What the agent and the shim say to each other. A request is one packet on the spawner's socket with the reply's pipe attached; the
-//! answer is written there by whoever knows it, so that requests need no numbers and may overlap.
+//! The protocol between the agent and the shim. A request is one packet on the spawner's socket,
+//! with a pipe for the reply attached. The process that handles the request writes to that pipe, so
+//! requests need no IDs and can run concurrently.
+//!
+//! These messages can cross versions, so variants and fields must keep their names.
 
 use std::fs::File;
 use std::io::{self, IoSlice, IoSliceMut, Write};
@@ -16,36 +19,39 @@ use crate::archive::Copy;
 use crate::record::{Folder, Started};
 use crate::{Exec, ProbeOutcome};
 
-/// Longest request, in bytes: what a user runs comes with its arguments and variables. The kernel takes some more in one packet.
+/// The maximum size of a request. An exec request includes its arguments and environment. The
+/// kernel's packet limit is somewhat higher.
 pub(crate) const MAX_REQUEST: usize = 128 << 10;
-/// Most descriptors of a request: the reply's, and three streams.
+/// The maximum number of descriptors in a request: the reply pipe and three streams.
 const DESCRIPTORS: usize = 4;
 
-/// What a process is forked for.
+/// The operation that a forked shim process performs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Verb {
-    /// Start the prepared container. Its secrets and configs come along, in one file; so long is each.
+    /// Starts the prepared container. Its secrets and configs are attached as one file, and this
+    /// holds the size of each.
     Start(Vec<usize>),
-    /// Start it for a caller whose three streams come along. With `once` the first is the container's own input.
+    /// Starts the container with a client's three streams attached. With `once`, the first becomes
+    /// the container's stdin.
     StartAttached { once: bool },
-    /// Take over a container whose keeper died.
+    /// Adopts a container whose monitor died.
     Adopt,
-    /// Run a check inside the container.
+    /// Runs a check inside the container.
     Probe(Check),
-    /// Run what a user asked for inside the container, with the three streams that come along.
+    /// Runs a user's command inside the container, with the three attached streams.
     Exec(Exec),
-    /// Copy files into or out of the container, with the three streams that come along.
+    /// Copies files into or out of the running container, with the three attached streams.
     Copy(Copy),
-    /// The same with a container that does not run.
+    /// Copies files into or out of a stopped container, with the three attached streams.
     Visit(Copy),
 }
 
-/// One request.
+/// A request to the shim.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Request {
-    /// What to do.
+    /// The operation to perform.
     pub(crate) verb: Verb,
-    /// The container's folder.
+    /// The container's directory.
     pub(crate) dir: PathBuf,
 }
 
@@ -55,29 +61,31 @@ impl Request {
     }
 }
 
-/// What came of it. No answer at all means that the shim was killed.
+/// The result of a request. If there is no reply, the shim was killed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Reply {
-    /// The program runs.
+    /// The container's command is running.
     Started(Started),
-    /// What a user asked for has ended with this code; of what runs on alone: it has begun.
+    /// The user's command exited with this code. For a detached command, this means that it has
+    /// started.
     Executed(i32),
     /// The check was run.
     Probed(ProbeOutcome),
-    /// It can never run here.
+    /// The request failed and would fail again on this host.
     Rejected(String),
-    /// It did not run this time.
+    /// The request failed, but a retry may succeed.
     Failed(String),
 }
 
-/// Sends a request; `reply` is the writing end of a pipe, `streams` are what the verb asks for.
+/// Sends a request. `reply` is the write end of a pipe, and `streams` are the descriptors that the
+/// operation needs.
 pub(crate) fn send(spawner: BorrowedFd<'_>, request: &Request, reply: &OwnedFd, streams: &[OwnedFd]) -> io::Result<()> {
     let packet = serde_json::to_vec(request).map_err(io::Error::other)?;
     let fds: Vec<BorrowedFd<'_>> = std::iter::once(reply).chain(streams).map(AsFd::as_fd).collect();
     post(spawner, &packet, &fds)
 }
 
-/// Two ends for packets.
+/// Creates a `SOCK_SEQPACKET` socket pair.
 pub(crate) fn pair() -> io::Result<(OwnedFd, OwnedFd)> {
     Ok(socketpair(AddressFamily::Unix, SockType::SeqPacket, None, SockFlag::SOCK_CLOEXEC)?)
 }
@@ -91,14 +99,14 @@ pub(crate) fn post(socket: BorrowedFd<'_>, packet: &[u8], fds: &[BorrowedFd<'_>]
     Ok(())
 }
 
-/// A request with what came along.
+/// A request with its attached descriptors.
 pub(super) struct Received {
     pub(super) request: Request,
     pub(super) reply: OwnedFd,
     pub(super) streams: Vec<OwnedFd>,
 }
 
-/// Waits for the next request; none when the agent is gone.
+/// Waits for the next request. Returns `None` if the agent has closed the socket.
 pub(super) fn receive(agent: BorrowedFd<'_>, packet: &mut [u8]) -> io::Result<Option<Received>> {
     let (length, mut streams) = collect(agent, packet)?;
     if streams.is_empty() {
@@ -106,12 +114,13 @@ pub(super) fn receive(agent: BorrowedFd<'_>, packet: &mut [u8]) -> io::Result<Op
     }
     let reply = streams.remove(0);
     let request = serde_json::from_slice(&packet[..length]).map_err(io::Error::other)?;
-    // What one user ran is not for the next container to find.
+    // Clear the buffer, so that one user's command does not leak into the next forked container.
     packet[..length].fill(0);
     Ok(Some(Received { request, reply, streams }))
 }
 
-/// The next packet: its length, and the descriptors that came along. Empty when no more will come.
+/// Receives a packet and returns its length and attached descriptors. Both are empty at
+/// end-of-file.
 pub(super) fn collect(socket: BorrowedFd<'_>, packet: &mut [u8]) -> io::Result<(usize, Vec<OwnedFd>)> {
     let mut attached = nix::cmsg_space!([RawFd; DESCRIPTORS]);
     let mut parts = [IoSliceMut::new(packet)];
@@ -125,13 +134,13 @@ pub(super) fn collect(socket: BorrowedFd<'_>, packet: &mut [u8]) -> io::Result<(
         ControlMessageOwned::ScmRights(fds) => Some(fds),
         _ => None,
     });
-    // SAFETY: the kernel just made these descriptors for us; nothing else knows them.
-    #[expect(unsafe_code, reason = "a received descriptor comes as a number")]
+    // SAFETY: the kernel just created these descriptors, so nothing else owns them.
+    #[expect(unsafe_code, reason = "received descriptors arrive as integers")]
     let fds = descriptors.unwrap_or_default().into_iter().map(|raw| unsafe { OwnedFd::from_raw_fd(raw) }).collect();
     Ok((got.bytes, fds))
 }
 
-/// Answers. The agent may be gone: then nobody misses it.
+/// Sends a reply. Errors are ignored, because the agent may have exited.
 pub(super) fn reply(pipe: &OwnedFd, reply: &Reply) {
     if let (Ok(bytes), Ok(pipe)) = (serde_json::to_vec(reply), pipe.as_fd().try_clone_to_owned()) {
         let _ = File::from(pipe).write_all(&bytes);

@@ -1,5 +1,6 @@
-//! Mounts as descriptors. One is made whole, with its flags, before it has a place, and its place is a descriptor too: no path is looked up
-//! twice, so nothing can be swapped in between (CVE-2021-30465). Called by the launcher.
+//! Descriptor-based mount operations for the launcher. A mount is fully configured while detached,
+//! and is then attached to a target that is also a descriptor. No path is resolved twice, so it
+//! cannot be swapped in between (CVE-2021-30465).
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd as _, OwnedFd};
@@ -13,7 +14,8 @@ use rustix::mount::{
 
 use crate::spec::{Mount, Source};
 
-/// The mount that a spec asks for. It has no place yet, and goes with its descriptor unless it gets one.
+/// Creates a detached mount from a spec. Unless it is attached, it disappears when the descriptor
+/// is closed.
 pub(super) fn make(mount: &Mount) -> io::Result<OwnedFd> {
     let copy = |path, how| copy(CWD, path, how).and_then(|copy| restrict(&copy, mount.flags).map(|()| copy));
     match &mount.source {
@@ -37,12 +39,12 @@ pub(super) fn new(kind: &str, options: &[String], flags: MountAttrFlags) -> io::
     Ok(fsmount(&system, FsMountFlags::FSMOUNT_CLOEXEC, flags)?)
 }
 
-/// A folder that has nothing and takes nothing.
+/// Creates an empty, read-only tmpfs.
 pub(super) fn empty() -> io::Result<OwnedFd> {
     new("tmpfs", &["ro".to_owned()], MountAttrFlags::MOUNT_ATTR_RDONLY)
 }
 
-/// Another mount of what is open.
+/// Creates a detached bind mount of an open file or directory.
 pub(super) fn again(open: impl AsFd) -> io::Result<OwnedFd> {
     copy(open, Path::new(""), OpenTreeFlags::AT_EMPTY_PATH)
 }
@@ -51,16 +53,16 @@ fn copy(from: impl AsFd, path: &Path, how: OpenTreeFlags) -> io::Result<OwnedFd>
     Ok(open_tree(from, path, OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC | how)?)
 }
 
-/// Gives a mount its place.
+/// Attaches a mount at `place`.
 pub(super) fn attach(mount: impl AsFd, place: impl AsFd) -> io::Result<()> {
     Ok(move_mount(mount, "", place, "", MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH)?)
 }
 
-/// Makes what is open read-only, and leaves the mounts below it as they are.
+/// Makes an open file or directory read-only, without affecting submounts.
 pub(super) fn make_read_only(open: impl AsFd) -> io::Result<()> {
     let set = |mount: &dyn AsFd| set(mount, MountAttrFlags::MOUNT_ATTR_RDONLY, 0);
     match set(&open) {
-        // Only a whole mount has flags.
+        // Flags can only be set on the root of a mount, so bind-mount the path onto itself.
         Err(error) if error.raw_os_error() == Some(libc::EINVAL) => again(&open).and_then(|own| set(&own).and_then(|()| attach(own, open))),
         other => other,
     }
@@ -71,18 +73,20 @@ pub(crate) fn probe_mount_setattr() -> io::Result<()> {
     restrict(&empty()?, MountAttrFlags::MOUNT_ATTR_NOSUID)
 }
 
-/// Adds flags to a mount and to all below it.
+/// Adds flags to a mount and all its submounts.
 fn restrict(mount: &OwnedFd, flags: MountAttrFlags) -> io::Result<()> {
     set(mount, flags, libc::AT_RECURSIVE)
 }
 
-/// It also becomes private: a copy of a mount of the host would else pass on what is mounted in it, either way.
+/// Sets mount flags. Also makes the mount private, because a clone of a host mount would otherwise
+/// propagate mounts in both directions.
 fn set(mount: &dyn AsFd, flags: MountAttrFlags, how: libc::c_int) -> io::Result<()> {
     let times = if flags.contains(MountAttrFlags::MOUNT_ATTR_STRICTATIME) { libc::MOUNT_ATTR__ATIME } else { 0 };
     let wish = libc::mount_attr { attr_set: flags.bits().into(), attr_clr: times, propagation: libc::MS_PRIVATE, userns_fd: 0 };
     let (mount, how) = (mount.as_fd().as_raw_fd(), libc::AT_EMPTY_PATH | how);
-    // SAFETY: the path and the wish outlive the call, and the wish has the size that is told.
-    #[expect(unsafe_code, reason = "no crate that is used here has this call")]
+    // SAFETY: the path and the attributes outlive the call, and the size passed matches the
+    // attributes.
+    #[expect(unsafe_code, reason = "no dependency wraps mount_setattr(2)")]
     let result = unsafe { libc::syscall(libc::SYS_mount_setattr, mount, c"".as_ptr(), how, &raw const wish, size_of_val(&wish)) };
     match (result, io::Error::last_os_error()) {
         (0, _) => Ok(()),

@@ -1,5 +1,5 @@
-//! The prober: runs one check inside a running container, in a process of its own that ends afterwards. Neither a check that hangs nor one
-//! that leaves processes behind outlives its time.
+//! The prober: a short-lived process that runs one check inside a running container. The check and
+//! all its descendants are killed when it exits or times out.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -20,10 +20,10 @@ use crate::ProbeOutcome;
 use crate::process_id::ProcessId;
 use crate::record::Folder;
 
-/// A container that takes its probe with it ends within this time.
+/// How long to wait to see whether a killed probe was caused by the container's exit.
 const ENDING: Duration = Duration::from_secs(1);
 
-/// Runs the check and answers. The result is the prober's exit code.
+/// Runs the check and sends the reply. Returns the prober's own exit code.
 pub(super) fn run(folder: &Folder, check: Check, reply: &OwnedFd) -> i32 {
     let outcome = probe(folder, check).unwrap_or_else(|error| ProbeOutcome::NotRun(format!("cannot run the probe: {error}")));
     message::reply(reply, &message::Reply::Probed(outcome));
@@ -40,21 +40,21 @@ fn probe(folder: &Folder, check: Check) -> io::Result<ProbeOutcome> {
     let outcome = attend(&guest, how.timeout);
     let cleared = guest.group.end();
     match outcome? {
-        // The kernel kills what is in a container that ends.
+        // The kernel kills all processes in a container whose PID 1 exits.
         ProbeOutcome::Exited { code, .. } if code == 128 + libc::SIGKILL && ends(house.init) => Ok(gone()),
         _ if !house.init.is_alive() => Ok(gone()),
         ProbeOutcome::TimedOut { output } if !cleared => {
-            Ok(ProbeOutcome::TimedOut { output: format!("{output}\n(a process of it does not end after SIGKILL)") })
+            Ok(ProbeOutcome::TimedOut { output: format!("{output}\n(a process of the probe did not exit after SIGKILL)") })
         }
         outcome => Ok(outcome),
     }
 }
 
 fn gone() -> ProbeOutcome {
-    ProbeOutcome::NotRun("the container has ended".to_owned())
+    ProbeOutcome::NotRun("the container has exited".to_owned())
 }
 
-/// Whether a container ends just now.
+/// Returns whether the container has exited or is about to.
 fn ends(init: ProcessId) -> bool {
     init.open().is_none_or(|process| wait([(process.as_fd(), PollFlags::POLLIN)], ENDING).is_ok_and(|[ended]| ended))
 }
@@ -69,7 +69,7 @@ fn attend(guest: &Guest<'_>, time: Duration) -> io::Result<ProbeOutcome> {
     let ended = attended.until(deadline)?;
     if !ended {
         guest.group.kill();
-        // It may not have come as far as its group.
+        // The child may not have joined its cgroup yet.
         let _ = nix::sys::signal::kill(child, Signal::SIGKILL);
     }
     let status = waitpid(child, None)?;
@@ -81,14 +81,14 @@ fn attend(guest: &Guest<'_>, time: Duration) -> io::Result<ProbeOutcome> {
         (false, _) => ProbeOutcome::TimedOut { output: attended.output() },
         (true, WaitStatus::Exited(_, code)) => ProbeOutcome::Exited { code, output: attended.output() },
         (true, WaitStatus::Signaled(_, signal, _)) => ProbeOutcome::Exited { code: 128 + signal as i32, output: attended.output() },
-        (true, other) => ProbeOutcome::NotRun(format!("the probe ended in an odd way: {other:?}")),
+        (true, other) => ProbeOutcome::NotRun(format!("unexpected wait status of the probe: {other:?}")),
     })
 }
 
-/// A running check and what it has written.
+/// A running check and its output so far.
 struct Attended {
     process: OwnedFd,
-    /// None once all writers are gone.
+    /// `None` after all writers have closed the pipe.
     pipe: Option<File>,
     bytes: Vec<u8>,
 }
@@ -99,14 +99,14 @@ impl Attended {
         Ok(Self { process: process(child)?, pipe: Some(File::from(pipe)), bytes: Vec::new() })
     }
 
-    /// Takes in output until the check ends; false when it does not in time.
+    /// Collects output until the check exits. Returns false if the deadline passes first.
     fn until(&mut self, deadline: Instant) -> io::Result<bool> {
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return Ok(false);
             }
-            // Without a pipe the process is all that is waited for.
+            // Once the pipe is closed, wait only for the process.
             let pipe = self.pipe.as_ref().map_or(self.process.as_fd(), File::as_fd);
             let [ended, _] = wait([(self.process.as_fd(), PollFlags::POLLIN), (pipe, PollFlags::POLLIN)], left)?;
             self.drain();
@@ -116,7 +116,8 @@ impl Attended {
         }
     }
 
-    /// What is there now. What is beyond the limit is read all the same, or else the check would wait for a reader.
+    /// Reads the available output. Output beyond the limit is read and discarded, so that the check
+    /// does not block.
     fn drain(&mut self) {
         let mut chunk = [0; PROBE_BYTES];
         let Some(pipe) = &mut self.pipe else { return };

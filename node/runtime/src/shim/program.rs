@@ -1,4 +1,4 @@
-//! Finds the program and executes it, with the words of docker where that fails.
+//! Finds and executes a container's program. Error messages match Docker's.
 
 use std::ffi::CString;
 use std::io;
@@ -7,16 +7,16 @@ use std::path::{Path, PathBuf};
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access, execve};
 
-/// Why the program was not executed.
+/// The reason why the program could not be executed.
 #[derive(Debug)]
 pub(super) struct NotExecuted {
-    /// What the user reads.
+    /// The message for the user.
     pub(super) reason: String,
-    /// 127 when there is no such program, 126 when it cannot be executed.
+    /// The exit code: 127 if the program was not found, 126 if it is not executable.
     pub(super) code: i32,
 }
 
-/// Replaces this process by the program. Returns only when that failed.
+/// Replaces this process with the program. Returns only on failure.
 pub(super) fn execute(args: &[String], env: &[String]) -> NotExecuted {
     let Some(name) = args.first() else { return not_found("", "no command specified") };
     let file = match find(name, search_path(env)) {
@@ -28,7 +28,7 @@ pub(super) fn execute(args: &[String], env: &[String]) -> NotExecuted {
     };
     match execve(&file_text, &args, &env) {
         Ok(never) => match never {},
-        // The file is there, so it is the interpreter or the loader that is missing.
+        // The file exists, so its interpreter or dynamic loader is missing.
         Err(Errno::ENOENT) => not_found(name, "no such file or directory"),
         Err(error) => NotExecuted { reason: format!("exec {}: {}", file.display(), error.desc().to_lowercase()), code: 126 },
     }
@@ -38,7 +38,8 @@ fn search_path(env: &[String]) -> &str {
     env.iter().find_map(|entry| entry.strip_prefix("PATH=")).unwrap_or_default()
 }
 
-/// A name with a slash is a path; others are looked up.
+/// Finds an executable. A name that contains a slash is used as a path; others are searched in
+/// `PATH`.
 fn find(name: &str, search: &str) -> Result<PathBuf, NotExecuted> {
     if name.contains('/') {
         return match check(Path::new(name)) {

@@ -1,6 +1,7 @@
 //! The root file system of a container: an overlay of the image's layers.
 //!
-//! Everything inside is hostile: paths are resolved by the kernel with the root as their root (`openat2`), and only plain files are read.
+//! Its contents are untrusted, so paths are resolved with `openat2` confined to the root, and only
+//! regular files are read.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -16,9 +17,9 @@ use crate::record::{Folder, Record, private_dir};
 use crate::spec::Accounts;
 use crate::standalone::DOCKER_MARK;
 
-/// Largest account file that is read, in bytes.
+/// The maximum number of bytes read from `/etc/passwd` or `/etc/group`.
 const MAX_ACCOUNT_FILE: u64 = 1 << 20;
-/// How often a path is resolved that others' mounts keep from being resolved.
+/// How many times to try a path resolution that concurrent mounts or renames interrupt.
 const TRIES: usize = 100;
 
 /// Creates the container's root as a detached mount.
@@ -33,7 +34,7 @@ pub(super) fn make(folder: &Folder, record: &Record, is_staged: bool) -> io::Res
     mount::again(on_stage(folder, record)?)
 }
 
-/// Mounts the container's root on the stage.
+/// Mounts the container's root in the staging directory.
 pub(super) fn on_stage(folder: &Folder, record: &Record) -> io::Result<OwnedFd> {
     private_dir(&folder.root())?;
     overlay(folder, record)?.mount_at(&folder.root())?;
@@ -45,16 +46,17 @@ fn overlay(folder: &Folder, record: &Record) -> io::Result<Overlay> {
     Ok(Overlay { lower: prepare(folder, record)?, upper: Some(upper) })
 }
 
-/// Makes the folders of the overlay, and names its layers.
+/// Creates the overlay's directories and returns its lower layers, topmost first.
 fn prepare(folder: &Folder, record: &Record) -> io::Result<Vec<PathBuf>> {
-    // An earlier mount may have left its mark there, over which the kernel mounts nothing.
+    // An earlier volatile mount may have left a marker in the work directory, which would make the
+    // kernel refuse the mount.
     let _ = record.config.standalone.as_ref().map(|_| std::fs::remove_dir_all(folder.work()));
     private_dir(&folder.upper())?;
     private_dir(&folder.work())?;
-    // The upper folder's mode is that of the root directory inside.
+    // The upper directory's mode becomes the mode of `/` in the container.
     rustix::fs::chmod(folder.upper(), Mode::from_raw_mode(0o755))?;
     if record.config.standalone.is_some() {
-        // It is there from the second start on, or the container has put something else in its place.
+        // This fails after the first start, when the file exists or the container has replaced it.
         let _ = File::create_new(folder.upper().join(DOCKER_MARK.trim_start_matches('/')));
     }
     let floor = folder.floor();
@@ -64,7 +66,7 @@ fn prepare(folder: &Folder, record: &Record) -> io::Result<Vec<PathBuf>> {
     Ok(record.layers.iter().rev().cloned().chain([floor]).collect())
 }
 
-/// The layers with the topmost first; an image without any has an empty one.
+/// Returns the layers topmost first, or one empty directory if there are none.
 pub(super) fn lower_dirs(folder: &Folder, layers: &[PathBuf]) -> io::Result<Vec<PathBuf>> {
     if !layers.is_empty() {
         return Ok(layers.iter().rev().cloned().collect());
@@ -74,13 +76,14 @@ pub(super) fn lower_dirs(folder: &Folder, layers: &[PathBuf]) -> io::Result<Vec<
     Ok(vec![empty])
 }
 
-/// The container's account files; a missing, huge or odd one counts as empty.
+/// Reads the container's `/etc/passwd` and `/etc/group`. A missing or non-regular file counts as
+/// empty, and an oversized one is truncated.
 pub(super) fn accounts(root: BorrowedFd<'_>) -> Accounts {
     Accounts { passwd: read_text(root, "etc/passwd"), group: read_text(root, "etc/group") }
 }
 
 fn read_text(root: BorrowedFd<'_>, path: &str) -> String {
-    // Not blocking: the image may have put a pipe there.
+    // Open without blocking, because the path could be a FIFO.
     let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY;
     let Ok(fd) = open_in(root, path, flags) else {
         return String::new();
@@ -95,17 +98,17 @@ fn read_text(root: BorrowedFd<'_>, path: &str) -> String {
     }
 }
 
-/// A folder inside the root, wherever links in there lead.
+/// Opens a directory, resolving symlinks inside the root.
 pub(super) fn open_dir(root: BorrowedFd<'_>, path: &str) -> Result<OwnedFd, Errno> {
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     open_in(root, path, flags)
 }
 
-/// Opens a path with the root as its root. Where it leads up (`..`) while anything is mounted or renamed on the machine, the kernel cannot
-/// be sure that it stays inside, and says so: then it is asked again.
+/// Opens a path as if `root` were `/`. Retries on EAGAIN, which the kernel returns if the path
+/// contains `..` and a concurrent mount or rename could have let it escape.
 ///
 /// # Errors
-/// As `openat2(2)`.
+/// See `openat2(2)`.
 pub fn open_in(root: BorrowedFd<'_>, path: &str, flags: OFlags) -> Result<OwnedFd, Errno> {
     let open = || openat2(root, path, flags, Mode::empty(), ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS);
     (1..TRIES).map(|_| open()).find(|result| !matches!(result, Err(Errno::AGAIN))).unwrap_or_else(open)

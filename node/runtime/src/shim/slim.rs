@@ -1,18 +1,21 @@
-//! Gives back the memory that an init needed for the start and does not need for its life: there is one in every container.
+//! Frees the memory that the init used during startup and no longer needs. This matters because
+//! every container has an init.
 
 use std::convert::Infallible;
 use std::fs;
 use std::ops::Range;
 
-/// What may still be used below the current stack frame.
+/// The stack space to keep below the current frame.
 const STACK_MARGIN: usize = 16 * 1024;
 
-/// Lies with the program's constants, which the loader does not change: they are as in its file.
+/// A value in the binary's read-only data, which the loader does not modify and the kernel can
+/// reload from the file.
 static CONSTANT: [u8; 1] = [1];
 
-/// Gives back the heap and the unused stack, for a process that never touches the heap again: all of it goes, also what is still owned, and
-/// with it the container's secrets. Its code is mapped anew as it runs: with all that the start has touched, the kernel would take the init for
-/// the container's largest process when memory runs out. Failures leave things as they are.
+/// Discards the heap and the unused stack, then runs `goes_on`, which must never use the heap. Live
+/// allocations are discarded too, including the container's secrets. Code pages are dropped and
+/// faulted in again on demand; otherwise the OOM killer could see the init as the container's
+/// largest process. Errors are ignored.
 pub(super) fn slim_without_heap(goes_on: impl FnOnce() -> Infallible) -> ! {
     let mark = 0_u8;
     let maps = fs::read_to_string("/proc/self/maps").unwrap_or_default();
@@ -23,15 +26,15 @@ pub(super) fn slim_without_heap(goes_on: impl FnOnce() -> Infallible) -> ! {
     match goes_on() {}
 }
 
-/// A mapping, without what the stack needs around this frame. The end is rounded down to a page, because
-/// `madvise` would round it up into the part that is in use.
+/// Returns the range of a mapping, excluding the stack space around `frame`. The end is rounded
+/// down to a page, because `madvise` would round it up into the part that is in use.
 fn disposable(maps: &str, name: &str, frame: usize, page: usize) -> Option<Range<usize>> {
     let whole = range(maps.lines().find(|line| line.ends_with(name))?.split_whitespace().next()?)?;
     let end = if whole.contains(&frame) { frame.saturating_sub(STACK_MARGIN) / page * page } else { whole.end };
     (end > whole.start).then_some(whole.start..end)
 }
 
-/// The mapping of an address, if nothing can write there.
+/// Returns the mapping that contains an address, if it is read-only.
 fn around(maps: &str, address: usize) -> Option<Range<usize>> {
     let read_only = maps.lines().filter_map(|line| line.split_once(" r-"));
     read_only.filter_map(|(addresses, _)| range(addresses)).find(|mapping| mapping.contains(&address))
@@ -43,9 +46,10 @@ fn range(text: &str) -> Option<Range<usize>> {
 }
 
 fn discard(range: Range<usize>) {
-    // SAFETY: nothing uses the stack below the current frame and its margin; the heap is discarded only by a process that does not use it
-    // until its end; code and constants come back from the program's file.
-    #[expect(unsafe_code, reason = "madvise has no safe form")]
+    // SAFETY: the stack below the current frame and its margin is unused, the heap is discarded
+    // only by a process that never uses it again, and code and constants are reloaded from the
+    // binary.
+    #[expect(unsafe_code, reason = "madvise has no safe wrapper")]
     unsafe {
         libc::madvise(range.start as *mut libc::c_void, range.end - range.start, libc::MADV_DONTNEED)
     };

@@ -1,7 +1,9 @@
-//! The standard streams of a container's own process, and the keeper's ends of them: pipes, or one terminal.
+//! The standard streams of a container's main process and the monitor's ends of them: either pipes
+//! or one terminal.
 //!
-//! The terminal is made by PID 1 inside the container, where programs find it by its name, and handed to the keeper. As the container's ends of
-//! the pipes, it outlives the keeper: the next one finds all of it at PID 1. Only with `--init=false` a terminal ends with its keeper.
+//! PID 1 creates the terminal inside the container, so that its name is valid there, and sends the
+//! master side to the monitor. PID 1 keeps the pipes or the terminal open, so a replacement monitor
+//! can recover them. The exception is `--init=false`, where a terminal closes with its monitor.
 
 use std::fs::File;
 use std::io;
@@ -18,31 +20,33 @@ use super::message;
 use crate::process_id::ProcessId;
 use crate::terminal::{USUAL, resize};
 
-/// What makes terminals in a container.
+/// The pseudo-terminal multiplexer in a container.
 const PTMX: &str = "/dev/pts/ptmx";
-/// Where some programs look for theirs.
+/// The path at which some programs expect their terminal.
 const CONSOLE: &str = "/dev/console";
 
-/// The keeper's ends.
+/// The monitor's ends of the streams.
 pub(super) struct Ours {
-    /// What the container writes to stdout and stderr. With a terminal, all comes through the first.
+    /// The container's stdout and stderr. With a terminal, all output arrives on the first.
     pub(super) readers: [Option<File>; 2],
-    /// Where it reads.
+    /// The container's stdin.
     pub(super) input: Option<File>,
-    /// The container's end of its terminal: while that is open somewhere, ours can be read.
+    /// The container's side of the terminal, kept open so that reading the master side does not
+    /// fail.
     _terminal: Option<OwnedFd>,
 }
 
-/// What the container is given.
+/// The container's ends of the streams.
 pub(super) struct Theirs {
-    /// Without one it reads nothing.
+    /// If `None`, stdin is `/dev/null`.
     pub(super) input: Option<OwnedFd>,
     output: [OwnedFd; 2],
-    /// Through this it hands its terminal out.
+    /// The socket through which the container sends its terminal's master side.
     pub(super) console: Option<OwnedFd>,
 }
 
-/// Both ends, and where a terminal will come from.
+/// Creates both ends of the streams, and the socket on which the monitor receives the terminal, if
+/// there is one.
 pub(super) fn connect(container: &ContainerSpec) -> io::Result<(Ours, Theirs, Option<OwnedFd>)> {
     let ((out_reader, out_writer), (err_reader, err_writer)) = (output()?, output()?);
     let (input, their_input) = if container.interactive && !container.tty {
@@ -61,14 +65,15 @@ pub(super) fn connect(container: &ContainerSpec) -> io::Result<(Ours, Theirs, Op
     Ok((ours, Theirs { input: their_input, output: [out_writer, err_writer], console }, comes))
 }
 
-/// A pipe whose container end can also be read: when the keeper dies, the container waits for the next one instead of being killed by
-/// SIGPIPE.
+/// Creates an output pipe whose container end is also readable. If the monitor dies, writes then
+/// block until a new monitor attaches, instead of raising SIGPIPE.
 fn output() -> io::Result<(File, OwnedFd)> {
     let (reader, writer) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
     Ok((File::from(reader), both_ways(&writer)?))
 }
 
-/// A pipe whose container end can also be written: its input does not end with the keeper.
+/// Creates an input pipe whose container end is also writable, so that stdin does not reach
+/// end-of-file if the monitor dies.
 fn input() -> io::Result<(File, OwnedFd)> {
     let (reader, writer) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
     Ok((File::from(writer), both_ways(&reader)?))
@@ -80,7 +85,8 @@ fn both_ways(end: &OwnedFd) -> io::Result<OwnedFd> {
 }
 
 impl Theirs {
-    /// Makes them the streams of the calling process. `null` is the container's own: root in there could change owner and mode of the host's.
+    /// Installs the streams in the calling process. `null` must be the container's own `/dev/null`,
+    /// because root in the container could change the owner and mode of the host's.
     pub(super) fn take(&self, null: &OwnedFd, user: u32) -> io::Result<()> {
         self.input.iter().chain(&self.output).try_for_each(|pipe| own(pipe, user))?;
         nix::unistd::dup2_stdin(self.input.as_ref().unwrap_or(null))?;
@@ -89,13 +95,14 @@ impl Theirs {
     }
 }
 
-/// Makes a pipe or a terminal a user's: programs open it again by its name.
+/// Makes `user` the owner of a pipe or terminal, because programs reopen their streams by path.
 pub(super) fn own(stream: impl AsFd, user: u32) -> io::Result<()> {
     std::os::unix::fs::fchown(stream, Some(user), None)
 }
 
 impl Ours {
-    /// Waits for the container's terminal. A container that does not start has none.
+    /// Waits for the container's terminal. If the container fails to start, none arrives and the
+    /// pipes are kept.
     pub(super) fn with_terminal(self, comes: &OwnedFd) -> Self {
         match message::collect(comes.as_fd(), &mut [0]) {
             Ok((1.., mut given)) if !given.is_empty() => Self::of_terminal(given.remove(0)).unwrap_or(self),
@@ -110,10 +117,10 @@ impl Ours {
         Ok(Self { readers: [Some(ours.into()), None], input: Some(input), _terminal: Some(theirs) })
     }
 
-    /// Those of a container whose keeper is gone.
+    /// Recovers the streams of a container whose monitor has died.
     pub(super) fn found(init: ProcessId, container: &ContainerSpec) -> Self {
         if container.tty {
-            let held = init.open().ok_or_else(|| io::Error::other("it has ended"));
+            let held = init.open().ok_or_else(|| io::Error::other("the container has exited"));
             let found = held.and_then(|process| Ok(pidfd_getfd(process, 0, PidfdGetfdFlags::empty())?)).and_then(Self::of_terminal);
             return found.unwrap_or(Self { readers: [None, None], input: None, _terminal: None });
         }
@@ -122,7 +129,8 @@ impl Ours {
     }
 }
 
-/// Another end of a process's pipe. Only a pipe is taken: a program that is its own PID 1 may have put anything in the place of its streams.
+/// Reopens one of a process's standard streams if it is a pipe. A command that runs as PID 1 may
+/// have replaced its streams with anything.
 fn pipe_of(init: ProcessId, number: u8, way: OFlags) -> Option<File> {
     let flags = way | OFlags::NONBLOCK | OFlags::CLOEXEC | OFlags::NOCTTY;
     let file = File::from(rustix::fs::open(format!("/proc/{}/fd/{number}", init.pid), flags, Mode::empty()).ok()?);
@@ -130,7 +138,8 @@ fn pipe_of(init: ProcessId, number: u8, way: OFlags) -> Option<File> {
     (FileType::from_raw_mode(mode) == FileType::Fifo).then_some(file)
 }
 
-/// Makes the terminal of a container, in its PID 1, and hands it out. The container's end.
+/// Creates the container's terminal in PID 1 and sends the master side to the monitor. Returns the
+/// container's side.
 pub(super) fn make_terminal(console: &OwnedFd, user: u32) -> io::Result<OwnedFd> {
     let ours = rustix::fs::open(PTMX, OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC, Mode::empty())?;
     unlockpt(&ours)?;
@@ -141,14 +150,15 @@ pub(super) fn make_terminal(console: &OwnedFd, user: u32) -> io::Result<OwnedFd>
     let found = format!("/proc/self/fd/{}", theirs.as_raw_fd());
     nix::mount::mount(Some(found.as_str()), CONSOLE, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
     message::post(console.as_fd(), &[0], &[ours.as_fd()])?;
-    // Where the next keeper looks for it. A program that is its own PID 1 puts its own end there.
+    // A replacement monitor looks for the master side at descriptor 0. A command that runs as PID 1
+    // overwrites it with its own side.
     nix::unistd::dup2_stdin(&ours)?;
     Ok(theirs)
 }
 
-/// Makes a terminal that of the calling process, which becomes the leader of a session.
+/// Starts a new session with the terminal as its controlling terminal and standard streams.
 pub(super) fn enter_terminal(theirs: &OwnedFd) -> io::Result<()> {
-    // PID 1 leads one already.
+    // This fails for PID 1, which is already a session leader.
     let _ = nix::unistd::setsid();
     rustix::process::ioctl_tiocsctty(theirs)?;
     nix::unistd::dup2_stdin(theirs)?;

@@ -1,7 +1,9 @@
-//! Secrets and configs as files: in memory, where only the launcher and the container see them. Nothing of them is on the host's file systems,
-//! and the kernel frees them with the container's last process.
+//! Provides secrets and configs as files on a tmpfs that only the launcher and the container can
+//! see. They are never written to the host's file systems, and the kernel frees them when the
+//! container's last process exits.
 //!
-//! The agent sends the contents in a file without a name, one behind the other. Called by the launcher in its own mount namespace.
+//! The agent sends the contents concatenated in a memfd. The launcher unpacks them in its own mount
+//! namespace.
 
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, Write as _};
@@ -17,7 +19,8 @@ use rustix::mount::MountAttrFlags;
 use super::mount;
 use crate::record::private_dir;
 
-/// The contents on their way to the launcher, and how long each is.
+/// Writes the contents to a memfd for the launcher. Returns the descriptor and the size of each
+/// item.
 pub(crate) fn pack(values: &[Payload]) -> io::Result<(Vec<OwnedFd>, Vec<usize>)> {
     if values.is_empty() {
         return Ok(Default::default());
@@ -27,14 +30,15 @@ pub(crate) fn pack(values: &[Payload]) -> io::Result<(Vec<OwnedFd>, Vec<usize>)>
     Ok((vec![file.into()], values.iter().map(|value| value.bytes().len()).collect()))
 }
 
-/// What the launcher got of them: all in one file, each with its place there.
+/// The secrets and configs that the launcher received: one file, and the byte range of each item.
 pub(super) struct Contents<'a> {
     file: Option<File>,
     places: Vec<(&'a ValueMount, Range<u64>)>,
     variables: Vec<Range<u64>>,
 }
 
-/// One content. It is read by its place, for a launcher that was killed may have read it before.
+/// Reads one item. It uses positioned reads, because a killed launcher may have moved the shared
+/// file offset.
 struct Piece<'a> {
     file: &'a Option<File>,
     place: Range<u64>,
@@ -45,7 +49,7 @@ impl io::Read for Piece<'_> {
         let Some(file) = self.file.as_ref().filter(|_| !self.place.is_empty()) else { return Ok(0) };
         let most = usize::try_from(self.place.end - self.place.start).map_or(buffer.len(), |left| left.min(buffer.len()));
         match file.read_at(buffer.get_mut(..most).unwrap_or_default(), self.place.start)? {
-            0 => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it came cut off")),
+            0 => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the received content is truncated")),
             read => {
                 self.place.start += read as u64;
                 Ok(read)
@@ -55,10 +59,11 @@ impl io::Read for Piece<'_> {
 }
 
 impl<'a> Contents<'a> {
-    /// Those of the secrets and configs of a spec. What comes beyond them are variables of its process.
+    /// Matches the received items to the spec's secrets and configs. Any further items are
+    /// environment variables.
     pub(super) fn of(mounts: &'a [ValueMount], sizes: &[usize], files: Vec<OwnedFd>) -> io::Result<Self> {
         if sizes.len() < mounts.len() {
-            return Err(io::Error::other(format!("{} of its {} secrets and configs came", sizes.len(), mounts.len())));
+            return Err(io::Error::other(format!("received only {} of {} secrets and configs", sizes.len(), mounts.len())));
         }
         let mut ends = sizes.iter().scan(0, |end, size| {
             let begin = *end;
@@ -69,25 +74,27 @@ impl<'a> Contents<'a> {
         Ok(Self { file: files.into_iter().next().map(File::from), places, variables: ends.collect() })
     }
 
-    /// `NAME=value` each: of secrets that are nowhere but there.
+    /// Returns the secrets that are passed only as environment variables, as `NAME=value`.
     pub(super) fn variables(&self) -> io::Result<Vec<String>> {
         self.variables.iter().map(|place| io::read_to_string(self.piece(place))).collect()
     }
 
-    /// Writes one into a file. The kernel copies it: nothing of a secret is in the memory of this process, of which the container's first one is a copy.
+    /// Copies one item to a file. The copy happens in the kernel, so the secret never enters the
+    /// memory of this process, which becomes the container's PID 1.
     fn copy(&self, place: &Range<u64>, file: &mut File) -> io::Result<()> {
         let Some(mut contents) = self.file.as_ref() else { return Ok(()) };
         contents.seek(io::SeekFrom::Start(place.start))?;
         let size = place.end - place.start;
         let copied = io::copy(&mut contents.take(size), file)?;
-        if copied == size { Ok(()) } else { Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it came cut off")) }
+        if copied == size { Ok(()) } else { Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the received content is truncated")) }
     }
 
     fn piece(&self, place: &Range<u64>) -> Piece<'_> {
         Piece { file: &self.file, place: place.clone() }
     }
 
-    /// The tar with which the new volume at a target begins: its pieces one behind the other.
+    /// Returns the tar archive that populates the new volume at `target`, by concatenating its
+    /// chunks.
     pub(super) fn filling(&self, target: &str) -> Option<Box<dyn io::Read + '_>> {
         let pieces = self.places.iter().filter(|(value, _)| value.fills && value.target == target).map(|(_, place)| self.piece(place));
         pieces.fold(None, |all, next| match all {
@@ -97,7 +104,7 @@ impl<'a> Contents<'a> {
     }
 }
 
-/// Makes the files below `dir`, named by their place in the spec.
+/// Creates the files in `dir`, each named after its index in the spec.
 pub(super) fn unpack(dir: &Path, contents: &Contents<'_>) -> io::Result<()> {
     let files = || contents.places.iter().enumerate().filter(|(_, (value, _))| !value.fills);
     // tmpfs allocates whole pages.
@@ -117,7 +124,8 @@ pub(super) fn unpack(dir: &Path, contents: &Contents<'_>) -> io::Result<()> {
     Ok(())
 }
 
-/// Kernels before 6.4 lack `noswap`. Unlike `mount(2)`, `fsconfig` rejects it without an error in the kernel log.
+/// Mounts a tmpfs, with `noswap` if the kernel supports it (Linux 6.4). Unlike `mount(2)`,
+/// `fsconfig` rejects the option without an error in the kernel log.
 fn mount_memory(dir: &Path, size: u64) -> io::Result<()> {
     let options = ["mode=0755".to_owned(), format!("size={size}"), "noswap".to_owned()];
     let create = |options| mount::new("tmpfs", options, MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV);

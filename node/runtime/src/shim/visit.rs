@@ -1,4 +1,5 @@
-//! Stands in the files of a container that does not run: its root, with its volumes and the host's paths where it would have them. Called by who copies.
+//! Enters the file system of a stopped container for copying files: its root, with its volumes and
+//! bind mounts at their usual targets.
 
 use std::io;
 use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd};
@@ -13,9 +14,10 @@ use super::{landing, root, stage, volumes};
 use crate::record::{self, Folder, Record};
 use crate::spec;
 
-/// Makes them the root of the calling process. All of it is gone with that.
+/// Mounts the file system and makes it the root of the calling process. The mounts disappear when
+/// the process exits.
 pub(super) fn enter(folder: &Folder) -> io::Result<()> {
-    let record: Record = record::load(&folder.container())?.ok_or_else(|| io::Error::other("the container is gone"))?;
+    let record: Record = record::load(&folder.container())?.ok_or_else(|| io::Error::other("the container has been removed"))?;
     stage::enter(folder)?;
     let root = root::on_stage(folder, &record)?;
     volumes::stage(folder, &record, root.as_fd(), &Contents::of(&[], &[], Vec::new())?).map_err(io::Error::other)?;
@@ -35,7 +37,8 @@ pub(super) fn enter(folder: &Folder) -> io::Result<()> {
     Ok(rustix::process::chroot(".")?)
 }
 
-/// A single file is seen only where the container has run with it.
+/// Bind-mounts `source` at its target. A single file is mounted only if an earlier run of the
+/// container created its mount point.
 fn bind(root: BorrowedFd<'_>, source: &Path, mount: &Mount) -> io::Result<()> {
     if source.is_dir() {
         landing::ensure_dir(root, &mount.target)?;

@@ -1,7 +1,9 @@
-//! A mount namespace with nothing in it. The spawner makes one, and every container's begins as a copy of it.
+//! An empty mount namespace. The spawner creates one, and each container's mount namespace starts
+//! as a copy of it.
 //!
-//! A copy of the host's would have a mount for each other container's network, to be made and taken away again at each start. And while a
-//! container's files are put together in here, no link of its image leads to the host: the host is not there.
+//! A copy of the host's namespace would include a mount for every other container's network
+//! namespace, to be cloned and unmounted at each start. An empty namespace is also safer: while the
+//! container's file system is assembled, no symlink in the image can reach the host.
 
 use std::fs::File;
 use std::io;
@@ -13,7 +15,7 @@ use rustix::process::{chroot, fchdir, pivot_root};
 
 use super::{fork, message, mount};
 
-/// See the module; or why there is none.
+/// A descriptor of the empty mount namespace, or the error from creating it.
 pub(super) struct Void(io::Result<OwnedFd>);
 
 impl Void {
@@ -21,18 +23,20 @@ impl Void {
         Self(make())
     }
 
-    /// Leaves the host's files for good. The calling process has a namespace of its own afterwards, whose root is this mount.
+    /// Permanently leaves the host's file system. The calling process gets its own mount namespace
+    /// with `root` as its root.
     pub(super) fn enter(&self, root: BorrowedFd<'_>) -> io::Result<()> {
         setns(self.0.as_ref().map_err(|error| io::Error::other(error.to_string()))?, CloneFlags::CLONE_NEWNS)?;
         unshare(CloneFlags::CLONE_NEWNS)?;
-        // The empty root stays below: `..` does not lead there, and who enters the namespace comes to the topmost mount.
+        // The empty root stays underneath. `..` cannot reach it, and a process that joins the
+        // namespace gets the topmost mount.
         mount::attach(root, File::open("/")?)?;
         fchdir(root)?;
         Ok(chroot(".")?)
     }
 }
 
-/// A child makes it and hands it out: there is no way back from it.
+/// Creates the namespace in a child process, because entering it is irreversible.
 fn make() -> io::Result<OwnedFd> {
     let (ours, theirs) = message::pair()?;
     fork::child(move || {
@@ -46,7 +50,7 @@ fn make() -> io::Result<OwnedFd> {
     let (length, mut given) = message::collect(ours.as_fd(), &mut reason)?;
     given
         .pop()
-        .ok_or_else(|| io::Error::other(format!("there is no empty mount namespace: {}", String::from_utf8_lossy(&reason[..length]))))
+        .ok_or_else(|| io::Error::other(format!("cannot create an empty mount namespace: {}", String::from_utf8_lossy(&reason[..length]))))
 }
 
 fn clear() -> io::Result<File> {

@@ -1,8 +1,10 @@
-//! Volumes of a container: folders that its node keeps, and what is mounted for docker's options. Each is put on the stage, from where the container
-//! gets it; nothing of a mount is left when the container has ended. Called by the launcher in its own mount namespace.
+//! Prepares a container's volumes: directories on the node, and file systems mounted according to
+//! Docker's volume options. The launcher mounts each in the staging directory, in its own mount
+//! namespace, so no mount remains after the container exits.
 //!
-//! A new folder begins with what the image has at that place, or with files that came with the task. It is filled aside, where no container sees
-//! it, and takes its name when it is whole: so two containers never meet in a half of it, and none can lead the copy elsewhere by a link.
+//! A new volume is populated from the image's contents at the mount target, or from files sent with
+//! the task. It is built in a temporary directory and renamed when complete, so no container sees a
+//! partial volume or can redirect the copy with a symlink.
 
 pub(super) mod copy;
 mod device;
@@ -24,7 +26,7 @@ use crate::archive;
 use crate::record::{Folder, Record, private_dir};
 use crate::spec;
 
-/// Puts all of them on the stage, by their place among the volumes.
+/// Mounts each volume in the staging directory under its index.
 pub(super) fn stage(folder: &Folder, record: &Record, root: BorrowedFd<'_>, contents: &Contents<'_>) -> Result<(), LaunchError> {
     let mounts = spec::wanted_mounts(record);
     for (place, (mount, volume)) in mounts.iter().filter_map(of).enumerate() {
@@ -57,19 +59,20 @@ fn name<'a>(volume: &'a VolumeMount, mount: &'a Mount) -> &'a str {
     if volume.name.is_empty() { &mount.target } else { &volume.name }
 }
 
-/// Where the node keeps a volume. The managers let no other names pass; a folder that is named wrongly would be somebody else's.
+/// Returns the directory of a named volume. The managers validate names too, but an invalid one
+/// could refer to another directory.
 fn kept(record: &Record, volume: &VolumeMount) -> Result<PathBuf, LaunchError> {
     match spec::is_volume_name(&volume.name) {
         true => Ok(record.volumes.join(&volume.name)),
-        false => Err(LaunchError::Rejected(format!("`{}` is not the name of a volume", volume.name))),
+        false => Err(LaunchError::Rejected(format!("invalid volume name `{}`", volume.name))),
     }
 }
 
-/// The folder with the data, made when it is missing.
+/// Returns the volume's data directory, creating and populating it if necessary.
 fn data(keeps: &Path, root: BorrowedFd<'_>, mount: &Mount, volume: &VolumeMount, filling: Option<impl io::Read>) -> io::Result<PathBuf> {
     private_dir(keeps)?;
     let data = keeps.join("data");
-    // Another container may be making it: the lock goes with this process.
+    // Another container may be creating the volume. The lock is released if this process dies.
     let lock = File::open(keeps)?;
     flock(&lock, FlockOperation::LockExclusive)?;
     if data.is_dir() {
@@ -87,7 +90,7 @@ fn data(keeps: &Path, root: BorrowedFd<'_>, mount: &Mount, volume: &VolumeMount,
         (None, None) => {}
     }
     if !volume.name.is_empty() {
-        // The folder has its name before a power loss only if it has its files.
+        // Sync before the rename, so that a power loss cannot leave a volume without its files.
         syncfs(&lock)?;
     }
     fs::rename(&next, &data)?;

@@ -1,4 +1,5 @@
-//! Capability sets: Docker's default, what a spec adds and takes away.
+//! Computes a container's capabilities from Docker's default set and the spec's additions and
+//! removals.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +8,7 @@ pub use cluster_types::linux::CAPABILITIES as ALL;
 
 use super::SpecError;
 
-/// What Docker leaves a container by default.
+/// Docker's default capabilities.
 const DEFAULT: [&str; 14] = [
     "CHOWN",
     "DAC_OVERRIDE",
@@ -25,16 +26,17 @@ const DEFAULT: [&str; 14] = [
     "AUDIT_WRITE",
 ];
 
-/// Capabilities by their names in [`ALL`].
+/// A set of capability names from [`ALL`].
 pub type Capabilities = BTreeSet<&'static str>;
 
-/// The capabilities of a container: `cap_drop: ALL` leaves only what is added, `cap_add: ALL` gives all but what is dropped by name.
+/// Returns a container's capabilities. `cap_drop: ALL` leaves only those that are added, and
+/// `cap_add: ALL` grants all except those dropped by name.
 ///
 /// # Errors
-/// A name that is no capability.
+/// Fails on an unknown capability name.
 pub fn of(spec: &ContainerSpec) -> Result<Capabilities, SpecError> {
     if spec.isolation.privileged {
-        // As in docker, also those that it is to go without.
+        // As in Docker, `cap_drop` is ignored for privileged containers.
         return Ok(ALL.into_iter().collect());
     }
     let (add_all, added) = named(&spec.cap_add)?;
@@ -47,7 +49,7 @@ pub fn of(spec: &ContainerSpec) -> Result<Capabilities, SpecError> {
     Ok(base.difference(&dropped).chain(&added).copied().collect())
 }
 
-/// The bits of a set, as the kernel counts them.
+/// Returns the kernel's bit mask for a set.
 #[must_use]
 pub fn bits(capabilities: &Capabilities) -> u64 {
     let numbers = ALL.iter().enumerate().filter(|(_, name)| capabilities.contains(*name));
@@ -65,7 +67,7 @@ fn named(names: &[String]) -> Result<(bool, Capabilities), SpecError> {
                 found.insert(known);
             }
             None if plain == "ALL" => all = true,
-            None => return Err(SpecError(format!("there is no capability `{name}`"))),
+            None => return Err(SpecError(format!("unknown capability `{name}`"))),
         }
     }
     Ok((all, found))

@@ -1,5 +1,6 @@
-//! Which devices a container has and may use: Docker's default list, and what it was given. The rules are kept by the devices controller,
-//! or by [`crate::cgroup::devices`] where that is a program.
+//! Computes a container's device nodes and access rules: Docker's defaults plus the granted
+//! devices. The rules are enforced by the devices controller on cgroup v1, and by
+//! [`crate::cgroup::devices`] on v2.
 
 use std::fmt;
 
@@ -9,33 +10,33 @@ use serde::Serialize;
 use crate::grant::Device;
 use crate::record::Record;
 
-/// Devices that a container may use, or not, in the words of the runtime's specification. The last rule that fits holds.
+/// A device access rule in the format of the OCI runtime spec. The last matching rule wins.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct Rule {
     pub(crate) allow: bool,
-    /// `c`, `b`, or `a` for both.
+    /// The device type: `c`, `b`, or `a` for both.
     #[serde(rename = "type")]
     pub(crate) kind: char,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) major: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) minor: Option<i64>,
-    /// Some of `r`, `w` and `m`.
+    /// A subset of `r`, `w` and `m`.
     pub(crate) access: String,
 }
 
 impl fmt::Display for Rule {
-    /// As the devices controller reads it.
+    /// Formats the rule for the v1 devices controller.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let number = |number: Option<i64>| number.map_or("*".to_owned(), |number| number.to_string());
         write!(f, "{} {}:{} {}", self.kind, number(self.major), number(self.minor), self.access)
     }
 }
 
-/// The nodes that every container has.
+/// The device nodes that every container has.
 const NODES: [(&str, i64, i64); 6] = [("null", 1, 3), ("zero", 1, 5), ("full", 1, 7), ("random", 1, 8), ("urandom", 1, 9), ("tty", 5, 0)];
 
-/// The nodes that are made. One that was granted takes the place of a usual one.
+/// Returns the nodes to create. A granted device replaces a default one at the same path.
 pub(super) fn nodes(granted: &[Device]) -> Vec<Device> {
     let usual = NODES.into_iter().map(|(name, major, minor)| Device {
         path: format!("/dev/{name}"),
@@ -54,11 +55,13 @@ pub(super) fn kind(device: &Device) -> char {
     if device.block { 'b' } else { 'c' }
 }
 
-/// What every container may use: null, zero, full, random, urandom, tty, console, ptmx and its terminals.
+/// The devices that every container may use: null, zero, full, random, urandom, tty, console, ptmx
+/// and pseudo-terminals.
 const USUAL: [(i64, Option<i64>); 9] =
     [(1, Some(3)), (1, Some(5)), (1, Some(7)), (1, Some(8)), (1, Some(9)), (5, Some(0)), (5, Some(1)), (5, Some(2)), (136, None)];
 
-/// The rules of a container: nothing, then making any node, then using the usual ones and what was granted.
+/// Returns a container's rules: deny everything, allow `mknod` of any device, then allow the
+/// default and granted devices.
 pub(crate) fn rules(record: &Record) -> Vec<Rule> {
     let isolation: &Isolation = &record.config.spec.container.isolation;
     let rule = |allow, kind, major, minor, access: &str| Rule { allow, kind, major, minor, access: access.to_owned() };

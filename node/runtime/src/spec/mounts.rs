@@ -1,4 +1,5 @@
-//! The mounts of a container: Docker's defaults, its three written files, and what the spec asks for.
+//! Computes a container's mounts: Docker's defaults, the generated files in `/etc`, and the mounts
+//! in the spec.
 
 use std::path::PathBuf;
 
@@ -11,25 +12,25 @@ use crate::docker_socket;
 use crate::grant::BindMount;
 use crate::record::{Folder, Record};
 
-/// One mount.
+/// A mount in a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Mount {
     pub(crate) target: String,
     pub(crate) source: Source,
-    /// They hold for all that is mounted below its source too.
+    /// The mount flags, which also apply to submounts of the source.
     pub(crate) flags: Flags,
 }
 
-/// What a mount shows.
+/// The source of a mount.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// A new file system of a kind, with its options.
+    /// A new file system of this type, with options.
     New(&'static str, Vec<String>),
-    /// A path of the host.
+    /// A bind mount of a host path.
     Path(PathBuf),
-    /// The same with what is mounted below it.
+    /// A recursive bind mount of a host path.
     Tree(PathBuf),
-    /// A link itself.
+    /// A bind mount of a symlink itself.
     Link(PathBuf),
 }
 
@@ -38,10 +39,10 @@ const READ_ONLY: Flags = Flags::MOUNT_ATTR_RDONLY;
 const NO_DEVICES: Flags = Flags::MOUNT_ATTR_NODEV;
 const NO_SETUID: Flags = Flags::MOUNT_ATTR_NOSUID;
 const NO_PROGRAMS: Flags = Flags::MOUNT_ATTR_NOEXEC;
-/// Nothing there is more than data.
+/// `nodev`, `nosuid` and `noexec`.
 const INERT: Flags = NO_DEVICES.union(NO_SETUID).union(NO_PROGRAMS);
 
-/// The flags by the words that `mount` and other runtimes have for them.
+/// The option names of the flags, as used by `mount` and OCI runtimes.
 pub(super) const FLAGS: [(&str, Flags); 5] = [
     ("ro", READ_ONLY),
     ("nodev", NO_DEVICES),
@@ -64,7 +65,7 @@ fn access(is_read_only: bool) -> Flags {
     if is_read_only { READ_ONLY } else { WRITABLE }
 }
 
-/// Paths that show nothing.
+/// The paths that are masked with an empty file or directory.
 const MASKED_PATHS: [&str; 12] = [
     "/proc/asound",
     "/proc/acpi",
@@ -80,13 +81,14 @@ const MASKED_PATHS: [&str; 12] = [
     "/sys/devices/virtual/powercap",
 ];
 
-/// Paths that cannot be written. The folder of the control groups is one, because the mounts in it have to be made first.
+/// The paths that are made read-only. The cgroup root is listed here because it must stay writable
+/// until its submounts exist.
 const READ_ONLY_PATHS: [&str; 6] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger", GROUPS];
 
-/// Where control groups are seen.
+/// The mount point of the cgroup hierarchies.
 const GROUPS: &str = "/sys/fs/cgroup";
 
-/// Which paths show nothing, and which cannot be written.
+/// Returns the masked paths and the read-only paths.
 pub(super) fn guarded(isolation: &Isolation) -> (&'static [&'static str], &'static [&'static str]) {
     match (isolation.privileged, isolation.keeps(Guard::Paths)) {
         (true, _) => (&[], &[]),
@@ -95,14 +97,14 @@ pub(super) fn guarded(isolation: &Isolation) -> (&'static [&'static str], &'stat
     }
 }
 
-/// Size of `/dev/shm`: Docker's default.
+/// Docker's default size of `/dev/shm`.
 const SHM_SIZE: &str = "size=65536k";
 
 pub(super) fn dev() -> Mount {
     Mount::new("/dev", "tmpfs", &["mode=755", "size=65536k"], NO_SETUID | Flags::MOUNT_ATTR_STRICTATIME)
 }
 
-/// What the kernel shows, in the order in which it is mounted.
+/// Returns the kernel file systems in mount order.
 pub(super) fn system(record: &Record) -> Vec<Mount> {
     let isolation = &record.config.spec.container.isolation;
     let shm_size = record.config.standalone.as_ref().map(|more| more.shm_size).filter(|size| *size > 0);
@@ -122,7 +124,9 @@ pub(super) fn system(record: &Record) -> Vec<Mount> {
     all
 }
 
-/// The container sees its own group, or where it shares them all groups; read-only: it could raise its limits otherwise.
+/// Mounts the container's own cgroup, or the whole hierarchy if it shares the host's cgroup
+/// namespace. The mounts are read-only unless it is privileged, because it could otherwise raise
+/// its limits.
 fn cgroup_mounts(record: &Record) -> Vec<Mount> {
     let isolation = &record.config.spec.container.isolation;
     let group = if isolation.has(Shared::Cgroup) { "" } else { &record.cgroup };
@@ -132,7 +136,7 @@ fn cgroup_mounts(record: &Record) -> Vec<Mount> {
     std::iter::once(root).chain(controllers.iter().map(|controller| shown(&format!("{GROUPS}/{controller}")))).collect()
 }
 
-/// Its three written files and what was asked for, in the order in which they are mounted.
+/// Returns the generated files in `/etc` and the requested mounts, in mount order.
 pub(super) fn asked(record: &Record, folder: &Folder) -> Result<Vec<Mount>, SpecError> {
     let spec = &record.config.spec.container;
     let executable = record.config.standalone.as_ref().map_or(&[][..], |more| &more.executable);
@@ -140,7 +144,7 @@ pub(super) fn asked(record: &Record, folder: &Folder) -> Result<Vec<Mount>, Spec
     for (target, source) in
         [("/etc/resolv.conf", folder.resolv_conf()), ("/etc/hostname", folder.hostname()), ("/etc/hosts", folder.hosts())]
     {
-        // A mount of the user's own on one of these files replaces it.
+        // A user's mount at the same target replaces the generated file.
         if !spec.mounts.iter().any(|mount| mount.target == target) {
             all.push(Mount::of(target, Source::Path(source), access(spec.read_only)));
         }
@@ -149,12 +153,13 @@ pub(super) fn asked(record: &Record, folder: &Folder) -> Result<Vec<Mount>, Spec
     for mount in &wanted(record) {
         all.push(user_mount(mount, &mut volumes, executable.contains(&mount.target))?);
     }
-    // Last: a file system of the user's own may be where they go.
+    // Secrets and configs come later, because their targets may be inside a user's mount.
     for (place, value) in spec.values.iter().enumerate().filter(|(_, value)| !value.fills) {
         all.push(Mount::of(&value.target, Source::Path(folder.values().join(place.to_string())), READ_ONLY | NO_SETUID | NO_DEVICES));
     }
     all.extend(record.edits.mounts.iter().map(granted));
-    // The link is mounted, not written: its place may be read-only, or in a volume that others see.
+    // Mount the symlink instead of creating it, because the target may be read-only or in a shared
+    // volume.
     let sockets = docker_socket::targets(spec).filter(|_| record.docker_socket.is_some());
     all.extend(sockets.map(|target| Mount::of(target, Source::Link(folder.socket_link()), READ_ONLY)));
     Ok(all)
@@ -170,12 +175,12 @@ fn granted(mount: &BindMount) -> Mount {
     )
 }
 
-/// What the user asked for, and the volumes that the image wants beside; what lies within another comes after it.
+/// Returns the spec's mounts and the image's volumes, with parent targets before nested ones.
 pub(crate) fn wanted(record: &Record) -> Vec<types::Mount> {
     let mut all = docker_socket::mounts(&record.config.spec.container, record.docker_socket.as_deref());
     for target in &record.image.volumes {
         let place = components(target);
-        // Some authors write what no mount can be, and docker takes it for nothing.
+        // Some images declare volumes that are not valid mount targets. Like Docker, ignore them.
         let is_path = target.starts_with('/') && !place.is_empty() && !place.contains(&"..") && !target.contains('\0');
         if is_path && all.iter().all(|mount| components(&mount.target) != place) {
             all.push(types::Mount { kind: MountKind::Volume(VolumeMount::default()), target: target.clone(), read_only: false });
@@ -189,7 +194,7 @@ fn components(path: &str) -> Vec<&str> {
     path.split('/').filter(|part| !part.is_empty() && *part != ".").collect()
 }
 
-/// Whether a volume's name is that of one folder.
+/// Returns whether a volume name is valid, which makes it safe as a directory name.
 pub(crate) fn is_volume_name(name: &str) -> bool {
     name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
@@ -197,14 +202,14 @@ pub(crate) fn is_volume_name(name: &str) -> bool {
 fn user_mount(mount: &types::Mount, volumes: &mut impl Iterator<Item = PathBuf>, is_executable: bool) -> Result<Mount, SpecError> {
     let target = &mount.target;
     if !target.starts_with('/') || target == "/" || target.contains('\0') || target.split('/').any(|part| part == "..") {
-        return Err(SpecError(format!("the mount target `{target}` is not an absolute path below the root")));
+        return Err(SpecError(format!("invalid mount target `{target}`: must be an absolute path other than /, without `..`")));
     }
     let (source, flags) = match &mount.kind {
         MountKind::Bind { source } if !source.starts_with('/') => {
             return Err(SpecError(format!("the mount source `{source}` is not an absolute path")));
         }
         MountKind::Bind { source } => (Source::Tree(source.into()), WRITABLE),
-        // Devices in it would be of use in every container that has it.
+        // Otherwise a device node in a volume would be usable in every container that mounts it.
         MountKind::Volume(_) => (Source::Tree(volumes.next().unwrap_or_default()), NO_DEVICES),
         MountKind::Tmpfs { size, mode } => {
             let options = [Some(format!("mode={:o}", mode.unwrap_or(0o1777) & 0o7777)), size.map(|bytes| format!("size={bytes}"))];

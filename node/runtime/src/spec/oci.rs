@@ -1,4 +1,5 @@
-//! A spec as the `config.json` that other runtimes read. Called by the bench and by the tests that compare: nothing of ours runs from it.
+//! Exports a spec as an OCI `config.json` for other runtimes. Only benchmarks and comparison tests
+//! use it.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use crate::grant::Device;
 use crate::record::Record;
 use crate::seccomp;
 
-/// The configuration of a bundle whose root is its folder `rootfs`.
+/// Returns the configuration of a bundle whose root is its `rootfs` directory.
 pub(crate) fn config(record: &Record, spec: &Spec) -> Value {
     let mounts = std::iter::once(&spec.dev).chain(&spec.system).chain(&spec.mounts);
     let mut config = json!({

@@ -1,4 +1,5 @@
-//! The process of a container: arguments, environment, working directory, user, privileges. Docker's rules.
+//! Computes a container's process settings by Docker's rules: arguments, environment, working
+//! directory, user and privileges.
 
 use cluster_types::{ContainerSpec, Guard, Ulimit};
 
@@ -6,36 +7,39 @@ use super::capabilities::{self, Capabilities};
 use super::{Accounts, ImageSettings, SpecError, resources};
 use crate::record::Record;
 
-/// Search path where neither image nor spec give one.
+/// The default `PATH`, if neither the image nor the spec sets one.
 const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Who the program is, and what it may do.
+/// The command, identity and privileges of a container process.
 #[derive(Debug, Clone)]
 pub(crate) struct Process {
     pub(crate) args: Vec<String>,
     pub(crate) env: Vec<String>,
-    /// Working directory, an absolute path in the container.
+    /// The working directory, an absolute path in the container.
     pub(crate) dir: String,
     pub(crate) uid: u32,
     pub(crate) gid: u32,
     pub(crate) groups: Vec<u32>,
-    /// Root holds them. Another user gets them by executing a file that has them.
+    /// The bounding set. Root has these capabilities; other users gain them only by executing a
+    /// file that grants them.
     pub(crate) capabilities: Capabilities,
     pub(crate) no_new_privileges: bool,
-    /// Whether only Docker's list of system calls is allowed.
+    /// Whether the default seccomp profile is applied.
     pub(crate) is_filtered: bool,
     pub(crate) limits: Vec<Ulimit>,
     pub(crate) oom_score: i32,
 }
 
-/// The process of a container. Its guests are the same with another command.
+/// Returns the settings of a container's main process. Probes and exec use the same settings with
+/// another command.
 ///
 /// # Errors
-/// An unknown user, group, capability or limit; nothing to run.
+/// Fails on an unknown user, group, capability or ulimit, or if there is no command.
 pub(crate) fn process(record: &Record, accounts: &Accounts) -> Result<Process, SpecError> {
     let spec = &record.config.spec.container;
     let mut user = accounts.resolve(spec.user.as_deref().unwrap_or(&record.image.user), &spec.groups)?;
-    // As in docker: a program that changes its group does not shed this one, which may be what keeps it out of a file.
+    // As in Docker, the primary group is also a supplementary group. Otherwise a program could drop
+    // it by changing its group, and bypass permissions that deny that group.
     user.groups.insert(user.gid);
     Ok(Process {
         args: arguments(spec, &record.image)?,
@@ -53,7 +57,7 @@ pub(crate) fn process(record: &Record, accounts: &Accounts) -> Result<Process, S
 }
 
 impl Process {
-    /// Further variables, which replace others of their names.
+    /// Adds environment variables, replacing any with the same name.
     pub(crate) fn add(&mut self, variables: Vec<String>) {
         let name = |variable: &str| variable.split('=').next().unwrap_or_default().to_owned();
         self.env.retain(|known| variables.iter().all(|new| name(new) != name(known)));
@@ -61,7 +65,8 @@ impl Process {
     }
 }
 
-/// A command in the spec replaces entrypoint and arguments of the image; arguments alone replace the image's arguments.
+/// Returns the command line. A command in the spec replaces the image's entrypoint and arguments;
+/// arguments alone replace only the image's arguments.
 fn arguments(spec: &ContainerSpec, image: &ImageSettings) -> Result<Vec<String>, SpecError> {
     let (program, defaults) = match &spec.command {
         Some(command) => (command.as_slice(), [].as_slice()),
@@ -70,7 +75,7 @@ fn arguments(spec: &ContainerSpec, image: &ImageSettings) -> Result<Vec<String>,
     let rest = if spec.args.is_empty() { defaults } else { &spec.args };
     let all: Vec<String> = program.iter().chain(rest).cloned().collect();
     if all.first().is_none_or(String::is_empty) {
-        return Err(SpecError("no command specified: neither the image nor the spec says what to run".to_owned()));
+        return Err(SpecError("no command specified: neither the image nor the spec defines one".to_owned()));
     }
     if all.iter().any(|argument| argument.contains('\0')) {
         return Err(SpecError("an argument contains a NUL character".to_owned()));
@@ -78,14 +83,16 @@ fn arguments(spec: &ContainerSpec, image: &ImageSettings) -> Result<Vec<String>,
     Ok(all)
 }
 
-/// Later entries win; the order is that of the first appearance.
+/// Merges the environment. Later values win, and variables keep the position of their first
+/// occurrence.
 fn environment(record: &Record, home: &str) -> Vec<String> {
     let mut all = vec![DEFAULT_PATH.to_owned(), format!("HOSTNAME={}", record.hostname), format!("HOME={home}")];
     if record.config.spec.container.tty {
         all.push("TERM=xterm".to_owned());
     }
     for entry in record.image.env.iter().chain(&record.config.spec.container.env).chain(&record.edits.env) {
-        // Neither `=x` nor a NUL can be in an environment; a name alone is an empty value's absence and is left out, as docker does.
+        // Skip entries with an empty name or a NUL, which are invalid. As in Docker, a name without
+        // `=` is skipped too.
         let Some((name, _)) = entry.split_once('=') else { continue };
         if name.is_empty() || entry.contains('\0') {
             continue;

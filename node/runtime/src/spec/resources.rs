@@ -1,4 +1,4 @@
-//! Limits of the control group, process limits and kernel parameters.
+//! Computes a container's cgroup limits, ulimits and sysctls.
 
 use std::collections::BTreeMap;
 
@@ -9,32 +9,34 @@ use cluster_types::{Limits, NetworkMode, Shared, TaskSpec, Ulimit};
 use super::SpecError;
 use crate::Standalone;
 
-/// Length of a CPU accounting period, in microseconds (Docker's and the kernel's default).
+/// The CFS period in microseconds, the default of both Docker and the kernel.
 pub(crate) const CPU_PERIOD: u64 = 100_000;
 
-/// Smallest CPU quota that the kernel takes, in microseconds.
+/// The smallest CPU quota that the kernel accepts, in microseconds.
 const MIN_CPU_QUOTA: u64 = 1_000;
 
-/// There is no swap beyond the limit, as for a swarm service, unless that is asked for.
+/// Returns the memory+swap limit. As for a Swarm service, no swap is allowed unless it is
+/// requested.
 pub(crate) fn memory_and_swap(limits: &Limits, more: &Standalone) -> i64 {
     if more.memory_and_swap == 0 { i64::try_from(limits.memory).unwrap_or(i64::MAX) } else { more.memory_and_swap }
 }
 
-/// Microseconds in each period.
+/// Returns the CPU quota in microseconds per period.
 pub(crate) fn cpu_quota(limits: &Limits) -> Option<u64> {
     (limits.nano_cpus > 0).then(|| (limits.nano_cpus / (1_000_000_000 / CPU_PERIOD)).max(MIN_CPU_QUOTA))
 }
 
-/// A container without a limit of its own must not take the host.
+/// Returns the PID limit. A default applies if the spec has none, so that a container cannot
+/// exhaust the host's PIDs.
 pub(crate) fn most_processes(limits: &Limits) -> Option<u64> {
     Some(if limits.pids == 0 { PIDS } else { limits.pids }).filter(|most| *most < PIDS_MAX)
 }
 
-/// Limits of the process. Names as in `setrlimit(2)`, lower case without `RLIMIT_`.
+/// Validates ulimits. The names are those of `setrlimit(2)`, in lowercase and without `RLIMIT_`.
 pub(super) fn rlimits(ulimits: &[Ulimit]) -> Result<Vec<Ulimit>, SpecError> {
     for limit in ulimits {
         if !ULIMITS.contains(&limit.name.as_str()) {
-            return Err(SpecError(format!("there is no ulimit `{}`", limit.name)));
+            return Err(SpecError(format!("unknown ulimit `{}`", limit.name)));
         }
         if limit.soft > limit.hard {
             return Err(SpecError(format!("ulimit {}: the soft limit {} is above the hard limit {}", limit.name, limit.soft, limit.hard)));
@@ -43,8 +45,8 @@ pub(super) fn rlimits(ulimits: &[Ulimit]) -> Result<Vec<Ulimit>, SpecError> {
     Ok(ulimits.to_vec())
 }
 
-/// The sysctls that Docker sets in a container's own network namespace, unless the spec names them. They allow
-/// users other than root to listen on low ports and to ping.
+/// Returns the sysctls that Docker sets in a container's own network namespace, unless the spec
+/// sets them. They allow non-root users to listen on low ports and to ping.
 pub(super) fn default_sysctls(spec: &TaskSpec) -> BTreeMap<String, String> {
     let has_own_network = matches!(spec.network, NetworkMode::Default | NetworkMode::None);
     let defaults = [("net.ipv4.ip_unprivileged_port_start", "0"), ("net.ipv4.ping_group_range", "0 2147483647")];
@@ -52,7 +54,7 @@ pub(super) fn default_sysctls(spec: &TaskSpec) -> BTreeMap<String, String> {
     applied.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
-/// Kernel parameters: only those that belong to a namespace of the container.
+/// Validates sysctls. Only those that belong to one of the container's own namespaces are allowed.
 pub(super) fn sysctls(spec: &TaskSpec) -> Result<BTreeMap<String, String>, SpecError> {
     let ipc = ["kernel.msgmax", "kernel.msgmnb", "kernel.msgmni", "kernel.sem", "kernel.shmall", "kernel.shmmax", "kernel.shmmni"];
     let allowed = |name: &str| {
@@ -63,7 +65,7 @@ pub(super) fn sysctls(spec: &TaskSpec) -> Result<BTreeMap<String, String>, SpecE
     };
     for name in spec.container.sysctls.keys() {
         if !allowed(name) {
-            return Err(SpecError(format!("sysctl `{name}` is not one of the container's own namespaces; it cannot be set")));
+            return Err(SpecError(format!("sysctl `{name}` cannot be set: it does not belong to one of the container's own namespaces")));
         }
     }
     Ok(spec.container.sysctls.clone())

@@ -1,4 +1,4 @@
-//! What Docker would do, case by case, and what no input may do.
+//! Tests that specs follow Docker's rules and that malicious input is rejected.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -121,7 +121,7 @@ fn limits_become_resources() {
     assert_eq!(resources["pids"]["limit"], 9);
     let free = built_resources(Limits::default());
     assert!(free.get("memory").is_none() && free.get("cpu").is_none());
-    assert_eq!(free["pids"]["limit"], 4_096, "a container without a limit of its own must not take the host");
+    assert_eq!(free["pids"]["limit"], 4_096, "a default PID limit must protect the host");
     assert!(built_resources(Limits { pids: cluster_types::limits::PIDS_MAX, ..Limits::default() }).get("pids").is_none());
 }
 

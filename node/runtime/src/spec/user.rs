@@ -1,19 +1,20 @@
-//! `user[:group]` to numbers, by the container's own account files. Text in, numbers out: the files are read elsewhere, inside the root.
+//! Resolves `user[:group]` to IDs with the container's own account files. The caller reads the
+//! files from the container's root.
 
 use std::collections::BTreeSet;
 
 use super::SpecError;
 
-/// The texts of the container's `/etc/passwd` and `/etc/group`; empty when it has none.
+/// The contents of the container's `/etc/passwd` and `/etc/group`. A missing file is empty.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Accounts {
-    /// `/etc/passwd`.
+    /// The contents of `/etc/passwd`.
     pub passwd: String,
-    /// `/etc/group`.
+    /// The contents of `/etc/group`.
     pub group: String,
 }
 
-/// Who the process is.
+/// The resolved identity of a process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct User {
     pub(super) uid: u32,
@@ -22,19 +23,20 @@ pub(super) struct User {
     pub(super) home: String,
 }
 
-/// Largest id: the next one, `(uid_t) -1`, means "no change" to the kernel.
+/// The largest valid ID. The kernel interprets the next one, `(uid_t) -1`, as "do not change".
 const MAX_ID: u32 = u32::MAX - 1;
 
 impl Accounts {
-    /// The numbers of `user:group`, for files that are to be theirs.
+    /// Resolves `user:group` to the user and group ID of a file owner.
     ///
     /// # Errors
-    /// A name that is not there.
+    /// Fails on an unknown name.
     pub fn owner(&self, user: &str) -> Result<(u32, u32), SpecError> {
         self.resolve(user, &[]).map(|user| (user.uid, user.gid))
     }
 
-    /// Resolves what a spec or an image says. An unknown number is taken as it is (group 0); an unknown name is an error.
+    /// Resolves the user of a spec or an image. An unknown numeric ID is accepted with group 0; an
+    /// unknown name is an error.
     pub(super) fn resolve(&self, user: &str, extra: &[String]) -> Result<User, SpecError> {
         let (name, group) = user.split_once(':').map_or((user, None), |(name, group)| (name, Some(group)));
         let name = if name.is_empty() { "0" } else { name };
@@ -103,7 +105,8 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// Digits with an optional sign: meant as a number, not as a name (CVE-2024-40635: a huge number must not wrap around to root).
+/// Returns whether a name is numeric, with an optional sign. An out-of-range number must be
+/// rejected and never wrap around to root (CVE-2024-40635).
 fn number_like(name: &str) -> bool {
     let digits = name.strip_prefix(['-', '+']).unwrap_or(name);
     !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())

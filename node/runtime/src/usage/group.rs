@@ -1,4 +1,5 @@
-//! What the processes of a control group use, with either layout of the hierarchies. What a host does not count is zero.
+//! Reads the usage counters of a cgroup, on v1 or v2. Counters that the host does not provide are
+//! zero.
 
 use std::path::Path;
 
@@ -6,12 +7,12 @@ use super::text::{Texts, field, number};
 use super::{Counters, now_ns};
 use crate::cgroup::Layout;
 
-/// The texts of one group.
+/// Reads the counter files of one cgroup.
 pub(super) struct Group<'a> {
-    /// Where the hierarchies are.
+    /// The mount point of the hierarchies.
     pub(super) root: &'a Path,
     pub(super) layout: &'a Layout,
-    /// From the root of each hierarchy.
+    /// The cgroup path, relative to the root of each hierarchy.
     pub(super) name: &'a str,
     pub(super) texts: &'a mut Texts,
 }
@@ -63,13 +64,13 @@ impl Group<'_> {
     }
 }
 
-/// Bytes read and written, of lines such as `8:0 rbytes=4096 wbytes=0 rios=1 …`.
+/// Sums the bytes read and written from v2 lines such as `8:0 rbytes=4096 wbytes=0 rios=1 …`.
 fn per_device(text: &str) -> (u64, u64) {
     let sum = |key: &str| text.split_whitespace().filter_map(|word| word.strip_prefix(key)?.parse::<u64>().ok()).sum();
     (sum("rbytes="), sum("wbytes="))
 }
 
-/// The same of lines such as `8:0 Read 4096`.
+/// Sums the bytes read and written from v1 lines such as `8:0 Read 4096`.
 fn per_direction(text: &str) -> (u64, u64) {
     let sum = |direction: &str| {
         let bytes = |line: &str| line.split_once(direction)?.1.trim().parse::<u64>().ok();
@@ -109,7 +110,7 @@ mod tests {
             ("cluster-a/web/io.stat", "8:0 rbytes=4096 wbytes=0 rios=1 wios=0 dbytes=9 dios=9\n259:1 rbytes=10 wbytes=20 rios=1 wios=1\n"),
         ];
         assert_eq!(read(&Layout::Unified, &files), USED);
-        assert_eq!(read(&Layout::Unified, &[]), Counters::default(), "it has just ended");
+        assert_eq!(read(&Layout::Unified, &[]), Counters::default(), "a removed cgroup reads as zero");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! What a machine uses as a whole.
+//! Reads the resource usage of the whole host.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,17 +11,19 @@ use super::group::Group;
 use super::text::{Texts, field};
 use crate::cgroup::{Layout, ROOT};
 
-/// Bytes in a sector of the kernel's books, whatever the disk has.
+/// The sector size in the kernel's statistics, regardless of the disk's real one.
 const SECTOR: u64 = 512;
-/// Links whose packets come from another link of the same machine, or go there: they would count twice.
+/// Interfaces whose traffic stays on the host or also passes another interface, and would be
+/// counted twice.
 const INNER: [&str; 8] = [LINK_PREFIX, OVERLAY_PREFIX, "lo", "veth", "docker", "br-", "virbr", "tap"];
-/// Disks whose bytes are those of another disk, or of memory.
+/// Block devices that are backed by another disk or by memory.
 const LAYERED: [&str; 6] = ["loop", "ram", "zram", "dm-", "md", "sr"];
 
-/// Bytes received and sent by the name of a link.
+/// The bytes received and sent, by interface name.
 pub(super) type Links = BTreeMap<String, (u64, u64)>;
 
-/// Reads the machine. Its processor time is that of the root of the control groups: finer than what `/proc/stat` has.
+/// Reads the host's counters. CPU time comes from the root cgroup, which is more precise than
+/// `/proc/stat`.
 pub(super) fn read(layout: &Layout, links: &Links, texts: &mut Texts) -> Counters {
     let root = Group { root: Path::new(ROOT), layout, name: "", texts }.read();
     let memory = texts.read("/proc/meminfo");
@@ -31,12 +33,12 @@ pub(super) fn read(layout: &Layout, links: &Links, texts: &mut Texts) -> Counter
     Counters { memory, processes: scheduled(texts.read("/proc/loadavg")), received, sent, read, written, ..root }
 }
 
-/// Bytes in use and in all, of the file system that has a folder.
+/// Returns the used and total bytes of the file system that contains a directory.
 pub(super) fn space(folder: &Path) -> (u64, u64) {
     statvfs(folder).map(|disk| ((disk.f_blocks - disk.f_bfree) * disk.f_frsize, disk.f_blocks * disk.f_frsize)).unwrap_or_default()
 }
 
-/// Bytes received and sent over each link, from the table in `/proc/net/dev`.
+/// Parses the bytes received and sent per interface from `/proc/net/dev`.
 pub(super) fn links(table: &str) -> Links {
     let link = |line: &str| {
         let (name, numbers) = line.split_once(':')?;
@@ -46,13 +48,14 @@ pub(super) fn links(table: &str) -> Links {
     table.lines().filter_map(link).collect()
 }
 
-/// Bytes received and sent over the links to elsewhere.
+/// Sums the bytes received and sent on external interfaces.
 fn traffic(links: &Links) -> (u64, u64) {
     let outer = links.iter().filter(|(name, _)| !INNER.iter().any(|inner| name.starts_with(inner)));
     outer.fold((0, 0), |(received, sent), (_, (more, out))| (received + more, sent + out))
 }
 
-/// Bytes read and written, from the table in `/proc/diskstats`. A partition stands behind its disk and is a part of it.
+/// Sums the bytes read and written from `/proc/diskstats`. Partitions are listed after their disk
+/// and are already included in it.
 fn disks(table: &str) -> (u64, u64) {
     let (mut disk, mut sum) = ("", (0, 0));
     for line in table.lines() {
@@ -68,13 +71,15 @@ fn disks(table: &str) -> (u64, u64) {
     sum
 }
 
-/// `sda1` is a part of `sda`, `nvme0n1p1` of `nvme0n1`.
+/// Returns whether `name` is a partition of `disk`, as `sda1` is of `sda` and `nvme0n1p1` of
+/// `nvme0n1`.
 fn is_part(name: &str, disk: &str) -> bool {
     let rest = name.strip_prefix(disk).filter(|rest| !disk.is_empty() && !rest.is_empty());
     rest.is_some_and(|rest| rest.strip_prefix('p').unwrap_or(rest).chars().all(|character| character.is_ascii_digit()))
 }
 
-/// Processes and threads, from a line such as `0.20 0.18 0.12 1/234 5678`.
+/// Parses the number of processes and threads from `/proc/loadavg`, such as
+/// `0.20 0.18 0.12 1/234 5678`.
 fn scheduled(line: &str) -> u64 {
     line.split(['/', ' ']).nth(4).and_then(|count| count.parse().ok()).unwrap_or_default()
 }

@@ -1,18 +1,19 @@
-//! Small texts that the kernel writes when they are read.
+//! Reads and parses the small text files in procfs and cgroupfs.
 
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-/// Bytes that are read at once: most texts have fewer.
+/// The size of one read, which is enough for most files.
 const CHUNK: usize = 16 << 10;
 
-/// Reads one text after the other into the same memory: opened, read and closed, with nothing asked beside that.
+/// A reusable buffer that reads files with no system calls other than open, read and close.
 #[derive(Default)]
 pub(super) struct Texts(Vec<u8>);
 
 impl Texts {
-    /// A text; an empty one when it is not there: what it counts may have ended a moment ago.
+    /// Reads a file. Returns an empty string if it does not exist, because its cgroup may just have
+    /// been removed.
     pub(super) fn read(&mut self, path: impl AsRef<Path>) -> &str {
         let mut length = 0;
         if let Ok(mut file) = File::open(path) {
@@ -20,7 +21,7 @@ impl Texts {
                 self.0.resize(self.0.len().max(length + CHUNK), 0);
                 match file.read(&mut self.0[length..]) {
                     Ok(count @ 1..) => length += count,
-                    // Of a text that breaks off, what came is good.
+                    // After an error, keep the data read so far.
                     Ok(0) | Err(_) => break,
                 }
             }
@@ -29,7 +30,7 @@ impl Texts {
     }
 }
 
-/// The number behind the word that a line begins with.
+/// Returns the number on the line that starts with `word`, or 0.
 pub(super) fn field(text: &str, word: &str) -> u64 {
     let number = |line: &str| {
         let rest = line.strip_prefix(word)?.strip_prefix([' ', ':'])?;
@@ -38,7 +39,7 @@ pub(super) fn field(text: &str, word: &str) -> u64 {
     text.lines().find_map(number).unwrap_or_default()
 }
 
-/// The number that a text is.
+/// Parses a file that holds a single number. Returns 0 if it is invalid.
 pub(super) fn number(text: &str) -> u64 {
     text.trim().parse().unwrap_or_default()
 }

@@ -1,10 +1,11 @@
-//! The seccomp filter as a real 32-bit program meets it.
+//! Tests the seccomp filter with a real 32-bit program.
 
 use std::os::unix::fs::PermissionsExt as _;
 
 use super::fixture::Host;
 
-/// A static i386 executable that makes one system call with one argument, and exits with its error number.
+/// Builds a static i386 executable that makes one system call with one argument and exits with its
+/// errno.
 fn i386_program(number: u32, argument: u32) -> Vec<u8> {
     const BASE: u32 = 0x0804_8000;
     const HEADERS: u32 = 52 + 32;

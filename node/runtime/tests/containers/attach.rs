@@ -1,4 +1,4 @@
-//! Who is attached to a container's own process.
+//! Tests attaching to a container's main process.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::fixture::{Host, PATIENCE};
 
-/// Somebody at a container.
+/// A client attached to a container.
 struct Attached {
     execution: Execution,
     seen: Vec<u8>,
@@ -26,7 +26,7 @@ impl Attached {
         self.execution.input.write_all(keys.as_bytes()).await.unwrap();
     }
 
-    /// Waits for some words. What came before them is forgotten.
+    /// Waits until the output contains `words`, and discards everything before them.
     async fn sees(&mut self, words: &str) {
         let reading = async {
             loop {
@@ -35,10 +35,10 @@ impl Attached {
                     self.seen = rest.as_bytes().to_vec();
                     return;
                 }
-                assert!(self.execution.output.read_buf(&mut self.seen).await.unwrap() > 0, "the end came after {text:?}, not {words:?}");
+                assert!(self.execution.output.read_buf(&mut self.seen).await.unwrap() > 0, "the output ended after {text:?} without {words:?}");
             }
         };
-        timeout(PATIENCE, reading).await.unwrap_or_else(|_| panic!("never came: {words:?}"));
+        timeout(PATIENCE, reading).await.unwrap_or_else(|_| panic!("timed out waiting for {words:?}"));
     }
 }
 
@@ -58,7 +58,7 @@ async fn a_terminal_is_shared_and_outlives_the_agent_and_the_keeper() {
     host.line(web, "24 80\r").await;
     let (mut one, mut other) = (Attached::to(&host, web).await, Attached::to(&host, web).await);
     (one.execution.control)(Control::Size(TerminalSize { rows: 33, columns: 99 }));
-    // What has no lines or columns is no size.
+    // A size without rows or columns is ignored.
     (other.execution.control)(Control::Size(TerminalSize::default()));
     one.types("ho\n").await;
     one.sees("<ho>\r\n33 99").await;
@@ -78,11 +78,11 @@ async fn a_terminal_is_shared_and_outlives_the_agent_and_the_keeper() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    timeout(PATIENCE, replaced).await.expect("nobody took over");
+    timeout(PATIENCE, replaced).await.expect("no new monitor was started");
     let mut last = Attached::to(&host, web).await;
     last.types("still here\n").await;
     last.sees("<still here>").await;
-    // Ctrl-C, as the terminal of its program has it.
+    // Ctrl-C, which the terminal turns into SIGINT.
     last.types("\x03").await;
     assert!(timeout(PATIENCE, last.execution.ended).await.unwrap().is_ok());
     host.runtime().remove(web).await.unwrap();
@@ -102,6 +102,6 @@ async fn nobody_holds_the_container_up_and_each_hears_how_it_ends() {
     let (mut errors, mut rest) = (String::new(), Vec::new());
     let end = async { tokio::join!(slow.execution.errors.read_to_string(&mut errors), slow.execution.output.read_to_end(&mut rest)) };
     timeout(PATIENCE, end).await.expect("the streams end with the container").0.unwrap();
-    assert!(errors.contains("bytes were not read in time, and are left out here") && rest.len() < 8 << 20, "{errors:?} {}", rest.len());
+    assert!(errors.contains("bytes of output were dropped because they were not read in time") && rest.len() < 8 << 20, "{errors:?} {}", rest.len());
     assert_eq!(timeout(PATIENCE, quick.execution.ended).await.unwrap().unwrap(), 7);
 }

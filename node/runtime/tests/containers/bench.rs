@@ -1,10 +1,10 @@
-//! The bench measures, and leaves nothing.
+//! Tests that the start benchmark produces results and cleans up.
 
 use cluster_runtime::bench::{StartBench, start};
 
 use super::fixture::Host;
 
-#[expect(clippy::print_stderr, reason = "figures for whoever wants them")]
+#[expect(clippy::print_stderr, reason = "prints the measurements")]
 #[tokio::test(flavor = "multi_thread")]
 async fn starts_are_measured_beside_other_runtimes() {
     let count = std::env::var("BENCH_CONTAINERS").ok().and_then(|text| text.parse().ok()).unwrap_or(8);

@@ -1,4 +1,4 @@
-//! The same container in other runtimes, seen from inside.
+//! Compares the environment inside a container with that of other runtimes.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -8,7 +8,8 @@ use cluster_runtime::bench::{StartBench, other};
 use super::fixture::Host;
 use super::isolation::STATUS;
 
-/// Every mount with its flags, every device, what is hidden, what is refused, and what the process is.
+/// Prints the mounts and their flags, devices, masked paths, permitted operations and process
+/// attributes.
 const LOOK: &str = r#"
     sed -E 's/^([^ ]+ ){4}([^ ]+ [^ ]+) (.* )?- ([^ ]+) .*/mount \2 \3\4/' /proc/self/mountinfo | awk '{ top[$2] = $0 } END { for (at in top) print top[at] }'
     awk '$2 ~ "^/dev" { print "options", $2, $4 }' /proc/self/mounts
@@ -23,7 +24,8 @@ const LOOK: &str = r#"
     grep -E ':(memory|pids|devices|freezer|cpu.*):' /proc/self/cgroup; grep SigBlk /proc/self/status; ulimit -c; env | grep -v ^HO
 "#;
 
-/// The lines that only we have, marked `+`, and those that only another runtime has, marked `-`.
+/// Returns the output lines that only this runtime produces, marked `+`, and those that only the
+/// other one produces, marked `-`.
 async fn differences(runtime: &str) -> Vec<String> {
     let (host, script) = (Host::new().await, format!("{STATUS}{LOOK}"));
     let command = ["sh", "-c", &script].map(str::to_owned).to_vec();
@@ -40,11 +42,11 @@ async fn a_container_sees_what_it_sees_in_runc() {
     assert_eq!(differences("runc").await, [""; 0]);
 }
 
-/// It started our containers before the launcher was ours.
+/// libcontainer serves as a second reference implementation.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_sees_what_it_sees_in_libcontainer() {
     let witness = Path::new(env!("CARGO_BIN_EXE_cluster-shim")).with_file_name("examples/witness");
-    // Without a C library it has no filter, and it leaves the loopback down.
+    // Without libseccomp it applies no filter, and it leaves the loopback interface down.
     let known = ["+Seccomp:\t2", "+links lo 0x9", "-Seccomp:\t0", "-links lo 0x8", "-unshares"];
     assert_eq!(differences(witness.to_str().unwrap()).await, known);
 }

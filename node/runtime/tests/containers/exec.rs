@@ -1,4 +1,4 @@
-//! What users run in running containers.
+//! Tests exec, file copies and port connections in running containers.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::fixture::{Host, PATIENCE};
 
-/// What it wrote to stdout and stderr, and its code.
+/// A command's stdout, stderr and exit code.
 type Said = (String, String, Result<i32, RuntimeError>);
 
 fn shell(script: &str) -> Exec {
@@ -21,9 +21,9 @@ async fn said(execution: Execution) -> Said {
     let Execution { input, mut output, mut errors, ended, .. } = execution;
     drop(input);
     let (mut out, mut err) = (Vec::new(), Vec::new());
-    // A terminal whose process has ended ends with an error.
+    // Reading a terminal fails after its process has exited, so ignore read errors.
     let all = async { tokio::join!(output.read_to_end(&mut out), errors.read_to_end(&mut err), ended).2 };
-    let code = timeout(PATIENCE, all).await.expect("it did not end");
+    let code = timeout(PATIENCE, all).await.expect("the command did not exit");
     (String::from_utf8_lossy(&out).into_owned(), String::from_utf8_lossy(&err).into_owned(), code)
 }
 
@@ -81,7 +81,7 @@ async fn a_terminal_has_a_name_a_size_and_signals() {
         seen.extend_from_slice(&chunk[..count]);
     }
     control(Control::Size(TerminalSize { rows: 10, columns: 20 }));
-    // Ctrl-C, as the terminal of a shell sends it.
+    // Ctrl-C, which the terminal turns into SIGINT.
     input.write_all(&[3]).await.unwrap();
     let rest = async { tokio::join!(output.read_to_end(&mut seen), ended).1 };
     assert_eq!(timeout(PATIENCE, rest).await.unwrap().unwrap(), 9);
@@ -101,7 +101,7 @@ async fn who_is_gone_leaves_no_process_and_who_left_one_on_purpose_does() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    timeout(PATIENCE, gone).await.expect("it lives on without its caller");
+    timeout(PATIENCE, gone).await.expect("the command outlived its client");
     let detached = Exec { detached: true, ..shell("echo heard by nobody; exec sleep 779") };
     assert_eq!(run(&host, web, detached).await.2, 0);
     assert_eq!(host.processes(web, "sleep 779").await, 1);
@@ -158,7 +158,7 @@ async fn many_commands_leave_nothing_open() {
         assert_eq!(run(&host, web, Exec { terminal, ..shell("echo") }).await.2, 0);
         counts.push(open());
     }
-    // Some are closed a moment later.
+    // Some descriptors are closed asynchronously.
     assert!(counts[39] < counts[0] + 20, "{counts:?}");
 }
 
@@ -170,16 +170,16 @@ async fn a_port_of_the_containers_loopback_is_reached() {
         loop {
             match host.runtime().connect(web, 8080).await {
                 Ok(stream) => return stream,
-                // It does not listen yet.
+                // The server is not listening yet.
                 Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
             }
         }
     };
-    let mut stream = timeout(PATIENCE, answers).await.expect("nothing answers");
+    let mut stream = timeout(PATIENCE, answers).await.expect("the server never accepted a connection");
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.unwrap();
     assert!(answer.ends_with("hello\n"), "{answer}");
     let refused = host.runtime().connect(web, 9).await.unwrap_err().to_string();
-    assert_eq!(refused, "nothing answers at port 9 in the container: Connection refused (os error 111)");
+    assert_eq!(refused, "cannot connect to port 9 in the container: Connection refused (os error 111)");
 }

@@ -1,4 +1,5 @@
-//! A runtime in a temporary directory, an image made of the host's static busybox, and short ways to run containers in it.
+//! The test fixture: a runtime in a temporary directory, an image built from the host's static
+//! busybox, and shortcuts for running containers.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -18,17 +19,18 @@ use futures::StreamExt as _;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-/// Longest wait for something that must come; the machine may be busy.
+/// The timeout for anything that is expected to happen. It is generous because the host may be
+/// busy.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Images by name: `busybox`, the same with a volume, and none else.
+/// Provides only the images `busybox` and `busybox-with-volume`.
 struct Images(PathBuf);
 
 #[async_trait]
 impl ImageSource for Images {
     async fn ensure(&self, reference: &str) -> Result<(LocalImage, ImageHold), RuntimeError> {
         if !["busybox", "busybox-with-volume"].contains(&reference) {
-            return Err(RuntimeError::Image { image: reference.to_owned(), reason: "there is no such image".to_owned() });
+            return Err(RuntimeError::Image { image: reference.to_owned(), reason: "no such image".to_owned() });
         }
         let volumes = if reference == "busybox" { Vec::new() } else { vec!["/cache".to_owned()] };
         let settings =
@@ -41,20 +43,20 @@ impl ImageSource for Images {
     }
 }
 
-/// A runtime of its own for one test.
+/// A separate runtime for one test.
 pub(crate) struct Host {
     pub(crate) dir: TempDir,
     pub(crate) config: EmbeddedConfig,
-    /// What the managers gave each task that is prepared from now on.
+    /// The network addresses given to tasks that are prepared from now on.
     pub(crate) addresses: Vec<TaskAddress>,
-    /// None while no agent runs.
+    /// `None` while the simulated agent is down.
     pub(crate) agent: Option<EmbeddedRuntime>,
 }
 
 static HOSTS: AtomicU32 = AtomicU32::new(0);
 static TASKS: AtomicU32 = AtomicU32::new(1);
 
-/// A short and unique name for what is global to the machine.
+/// Returns a short unique tag for host-wide resources.
 fn tag() -> String {
     format!("t{}x{}", std::process::id(), HOSTS.fetch_add(1, Ordering::Relaxed))
 }
@@ -85,7 +87,7 @@ impl Host {
     }
 
     pub(crate) fn runtime(&self) -> &EmbeddedRuntime {
-        self.agent.as_ref().expect("the agent runs")
+        self.agent.as_ref().expect("the agent is running")
     }
 
     /// Prepares a container that runs a shell script.
@@ -95,7 +97,7 @@ impl Host {
         config.task
     }
 
-    /// A new container that runs a shell script.
+    /// Returns the configuration of a new container that runs a shell script.
     pub(crate) fn config_of(&self, script: &str, change: impl FnOnce(&mut TaskSpec)) -> ContainerConfig {
         let container = ContainerSpec {
             image: "busybox".to_owned(),
@@ -106,7 +108,7 @@ impl Host {
         let mut spec = TaskSpec { container, network: NetworkMode::None, ..TaskSpec::default() };
         change(&mut spec);
         let number = TASKS.fetch_add(1, Ordering::Relaxed);
-        // The high bits make short ids differ, as those of real ids do.
+        // Set the high bits so that the short IDs differ, as with real IDs.
         let task = TaskId::from_bits((u128::from(number) << 96) | u128::from(number));
         ContainerConfig {
             task,
@@ -121,14 +123,14 @@ impl Host {
         }
     }
 
-    /// Prepares and starts it.
+    /// Prepares and starts a container that runs a shell script.
     pub(crate) async fn start(&self, script: &str, change: impl FnOnce(&mut TaskSpec)) -> TaskId {
         let task = self.prepare(script, change).await;
         self.runtime().start(task, &[]).await.unwrap();
         task
     }
 
-    /// Runs a script to its end; what it wrote to stdout and how it ended.
+    /// Runs a script to completion and returns its output and final status.
     pub(crate) async fn run(&self, script: &str, change: impl FnOnce(&mut TaskSpec)) -> (String, Observed) {
         let task = self.start(script, change).await;
         let ended = self.ended(task).await;
@@ -137,7 +139,7 @@ impl Host {
         (text, ended)
     }
 
-    /// What a script writes whose container gets secrets and configs.
+    /// Runs a script in a container with secrets and configs, and returns its output.
     pub(crate) async fn run_with(&self, values: &[Payload], script: &str, change: impl FnOnce(&mut TaskSpec)) -> String {
         let task = self.prepare(script, change).await;
         self.runtime().start(task, values).await.unwrap();
@@ -162,7 +164,7 @@ impl Host {
                 let _ = events.recv().await;
             }
         };
-        timeout(PATIENCE, wait).await.expect("the container did not get there")
+        timeout(PATIENCE, wait).await.expect("the container did not reach the expected state")
     }
 
     pub(crate) async fn lines(&self, task: TaskId, options: LogOptions) -> Vec<LogLine> {
@@ -170,13 +172,13 @@ impl Host {
         timeout(PATIENCE, stream.map(Result::unwrap).collect()).await.expect("the log did not end")
     }
 
-    /// What it wrote to stdout and stderr.
+    /// Returns a container's stdout and stderr.
     pub(crate) async fn output(&self, task: TaskId) -> String {
         let lines = self.lines(task, LogOptions::default()).await;
         lines.iter().map(|line| format!("{}\n", String::from_utf8_lossy(&line.text))).collect()
     }
 
-    /// Waits for a line of a running container.
+    /// Waits until a running container logs a line.
     pub(crate) async fn line(&self, task: TaskId, wanted: &str) {
         let mut stream = self.runtime().logs(task, LogOptions { follow: true, ..LogOptions::default() }).await.unwrap();
         let wait = async {
@@ -187,19 +189,19 @@ impl Host {
             }
             panic!("the log ended without `{wanted}`");
         };
-        timeout(PATIENCE, wait).await.expect("the line did not come");
+        timeout(PATIENCE, wait).await.expect("timed out waiting for the log line");
     }
 }
 
 impl Host {
-    /// PID of a container's keeper.
+    /// Returns the PID of a container's monitor.
     pub(crate) fn keeper(&self, task: TaskId) -> i32 {
         let file = self.config.data_dir.join("containers").join(task.to_string()).join("state.json");
         let state: serde_json::Value = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
         i32::try_from(state["keeper"]["pid"].as_i64().unwrap()).unwrap()
     }
 
-    /// How many processes of a container have a command line that begins so.
+    /// Counts the processes in a container whose command line starts with `line`.
     pub(crate) async fn processes(&self, task: TaskId, line: &str) -> usize {
         let script = "for each in /proc/[0-9]*/cmdline; do tr '\\0' ' ' < $each; echo; done 2>/dev/null; true";
         let command = ["sh", "-c", script].map(str::to_owned).to_vec();
@@ -209,13 +211,13 @@ impl Host {
         lines.lines().filter(|known| known.starts_with(line)).count()
     }
 
-    /// Processes in the control groups of this host's containers.
+    /// Counts the processes in the cgroups of this runtime's containers.
     pub(crate) fn processes_in_groups(&self) -> usize {
         let count = |dir: PathBuf| std::fs::read_to_string(dir.join("cgroup.procs")).map_or(0, |text| text.lines().count());
         self.groups().into_iter().flat_map(|group| std::fs::read_dir(group).unwrap().flatten()).map(|entry| count(entry.path())).sum()
     }
 
-    /// The parents of this host's control groups.
+    /// Returns this runtime's parent cgroups.
     fn groups(&self) -> Vec<PathBuf> {
         let name = format!("cluster-{}", self.config.tag);
         let roots = std::fs::read_dir("/sys/fs/cgroup").unwrap().flatten().map(|entry| entry.path());
@@ -223,9 +225,9 @@ impl Host {
         roots.chain(unified).map(|root| root.join(&name)).filter(|group| group.exists()).collect()
     }
 
-    /// Nothing of any container is left on the machine.
+    /// Asserts that no cgroup, mount or directory of any container remains.
     pub(crate) fn assert_clean(&self) {
-        assert_eq!(self.groups(), Vec::<PathBuf>::new(), "control groups are left");
+        assert_eq!(self.groups(), Vec::<PathBuf>::new(), "cgroups were left behind");
         let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
         let dir = self.dir.path().to_str().unwrap();
         assert!(!mounts.contains(dir), "mounts are left: {mounts}");
@@ -233,11 +235,11 @@ impl Host {
     }
 }
 
-/// A test leaves no container running and no control group, also one that failed.
+/// Kills all containers and removes their cgroups, even if the test failed.
 impl Drop for Host {
     fn drop(&mut self) {
         let children = |dir: &Path| std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()).collect::<Vec<_>>();
-        // The kernel takes a moment to let go of a group whose processes were killed.
+        // A cgroup stays busy briefly after its processes are killed.
         for _ in 0..200 {
             for parent in self.groups() {
                 for group in children(&parent) {
@@ -252,13 +254,13 @@ impl Drop for Host {
             if self.groups().is_empty() {
                 return;
             }
-            #[expect(clippy::disallowed_methods, reason = "what is dropped cannot wait otherwise")]
+            #[expect(clippy::disallowed_methods, reason = "`Drop` cannot await")]
             std::thread::sleep(Duration::from_millis(10));
         }
     }
 }
 
-/// Runs every container without a network: the suite says nothing of one.
+/// Runs every container without a network, because the conformance suite does not configure one.
 pub(crate) struct WithoutNetwork(pub(crate) EmbeddedRuntime);
 
 #[async_trait]
@@ -311,7 +313,7 @@ impl Runtime for WithoutNetwork {
     }
 }
 
-/// A root file system with busybox, two users and a group.
+/// Creates a root file system with busybox and a few users and groups.
 fn make_image(root: &Path) {
     for dir in ["bin", "etc", "tmp", "proc", "sys", "dev"] {
         std::fs::create_dir_all(root.join(dir)).unwrap();

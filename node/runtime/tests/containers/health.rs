@@ -1,4 +1,4 @@
-//! Checks inside real containers: who they are, what they see, and that nothing is left of them.
+//! Tests probes in real containers: their identity, their environment and their cleanup.
 
 use std::time::{Duration, Instant};
 
@@ -27,14 +27,15 @@ impl Host {
     async fn passed(&self, task: TaskId) -> String {
         match self.probe(task).await {
             ProbeOutcome::Exited { code: 0, output } => output,
-            other => panic!("it did not pass: {other:?}"),
+            other => panic!("the probe did not pass: {other:?}"),
         }
     }
 }
 
 const SLEEPS: &str = "exec sleep 1000";
 
-/// What a process is: compared between the container's own and a probe.
+/// Prints a process's identity and environment, to compare a probe with the container's main
+/// process.
 const WHO: &str = "id; pwd; env | grep -v -e PWD -e SHLVL -e HOSTNAME | sort; grep -e Cap -e Seccomp: -e NoNewPrivs /proc/self/status; \
                    for kind in mnt net ipc uts cgroup pid; do stat -L -c %i /proc/self/ns/$kind; done; ulimit -n; \
                    cat /proc/self/oom_score_adj; grep -e SigBlk -e SigIgn -e SigCgt /proc/self/status; hostname; ls /";
@@ -86,7 +87,7 @@ async fn it_fails_with_what_it_says() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_time_of_a_check_ends_all_of_it() {
     let host = Host::new().await;
-    // Ignores signals, leaves its session twice, and hangs; another forks as fast as it can.
+    // One check ignores signals, double-forks and hangs. The other forks as fast as it can.
     let stubborn = "trap '' TERM HUP INT; echo begun; (sleep 2000 & (sleep 2000 & sleep 2000 &)) & while :; do sleep 2000; done";
     let bomb = "while :; do sleep 2000 & done";
     for line in [stubborn, bomb] {
@@ -99,7 +100,7 @@ async fn the_time_of_a_check_ends_all_of_it() {
                 other => panic!("{other:?}"),
             }
             assert!(begun.elapsed() >= Duration::from_millis(300));
-            assert_eq!((host.processes_in_groups(), host.sleepers(2000)), (before, 0), "something is left");
+            assert_eq!((host.processes_in_groups(), host.sleepers(2000)), (before, 0), "processes were left behind");
         }
         host.runtime().remove(task).await.unwrap();
     }
@@ -124,7 +125,7 @@ async fn a_container_that_ends_takes_its_probe_with_it() {
     assert_eq!(host.ended(task).await.container.exit_code, Some(5));
     assert_eq!(host.sleepers(4000), 0);
     host.runtime().remove(task).await.unwrap();
-    // A removal waits for no probe.
+    // Removal does not wait for a probe.
     let task = host.checked(SLEEPS, "sleep 4000", 20_000, |_| {}).await;
     let runtime = host.runtime().clone();
     let probe = tokio::spawn(async move { runtime.probe(task, Check::Health).await });
@@ -165,14 +166,14 @@ async fn a_container_at_its_limits_can_be_asked() {
     let host = Host::new().await;
     let script = "i=0; while [ $i -lt 40 ]; do sleep 1000 & i=$((i+1)); done 2>/dev/null; echo full; exec sleep 1000";
     let task = host.checked(script, "echo asked", 20_000, |spec| spec.limits = Limits { pids: 10, ..Limits::default() }).await;
-    // The shell may have failed at its own fork: what runs then is the init alone.
+    // The shell may have exited on a failed fork, leaving only the init.
     let outcome = host.probe(task).await;
     assert!(matches!(&outcome, ProbeOutcome::Exited { code: 0, .. } | ProbeOutcome::NotRun(_)), "{outcome:?}");
     host.runtime().remove(task).await.unwrap();
     host.assert_clean();
 }
 
-#[expect(clippy::print_stderr, reason = "figures for whoever wants them")]
+#[expect(clippy::print_stderr, reason = "prints the measurements")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_probe_is_cheap() {
     let count = std::env::var("BENCH_PROBES").ok().and_then(|text| text.parse().ok()).unwrap_or(5_u32);
@@ -185,14 +186,16 @@ async fn a_probe_is_cheap() {
     }
     let each = |seconds: f64| seconds * 1000.0 / f64::from(count);
     let cpu = Duration::from_nanos(host.cpu_ns() - cpu).as_secs_f64();
-    // Shown with --nocapture. The CPU time is right where this test has a group of its own in the hierarchy `cpuacct`.
+    // Shown with --nocapture. The CPU time is accurate only if this test has its own `cpuacct`
+    // cgroup.
     eprintln!("{{\"probe_ms\":{:.2},\"cpu_ms\":{:.2}}}", each(begun.elapsed().as_secs_f64()), each(cpu));
     host.runtime().remove(task).await.unwrap();
     host.assert_clean();
 }
 
 impl Host {
-    /// CPU time of this test's own control group and of its containers', where the machine counts it by the v1 controller.
+    /// Returns the CPU time of this test's cgroup and its containers, on hosts with the v1
+    /// `cpuacct` controller.
     fn cpu_ns(&self) -> u64 {
         let lines = std::fs::read_to_string("/proc/self/cgroup").unwrap();
         let own = lines.lines().find_map(|line| line.split_once("cpuacct:")).map_or("/", |(_, group)| group);
@@ -201,7 +204,7 @@ impl Host {
         [own, &format!("cluster-{}", self.config.tag)].into_iter().filter_map(used).sum()
     }
 
-    /// Processes on the machine that sleep for so long: each test has a number of its own.
+    /// Counts the host's `sleep` processes with this duration. Each test uses a different one.
     fn sleepers(&self, seconds: u32) -> usize {
         let line = format!("sleep\0{seconds}\0");
         let processes = std::fs::read_dir("/proc").unwrap().flatten();

@@ -1,4 +1,4 @@
-//! What a container sees of the host, and what it may do.
+//! Tests a container's isolation from the host and its privileges.
 
 use cluster_types::{Mount, MountKind, NetworkMode};
 
@@ -12,8 +12,8 @@ fn fields(text: &str) -> std::collections::BTreeMap<String, String> {
     text.lines().filter_map(split).collect()
 }
 
-/// Docker's default set, as runc shows it: chown, dac_override, fowner, fsetid, kill, setgid, setuid, setpcap, net_bind_service, net_raw,
-/// sys_chroot, mknod, audit_write, setfcap.
+/// Docker's default set, as runc shows it: chown, dac_override, fowner, fsetid, kill, setgid,
+/// setuid, setpcap, net_bind_service, net_raw, sys_chroot, mknod, audit_write, setfcap.
 const DEFAULT_CAPABILITIES: &str = "00000000a80425fb";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -78,12 +78,12 @@ async fn the_host_stays_out_of_sight() {
     let script = "ls /proc/self/fd | wc -l; cat /proc/timer_list | wc -c; ls /sys/firmware | wc -l; echo x 2>/dev/null > /proc/sys/kernel/panic || echo ro; \
                   touch /sys/x 2>/dev/null || echo ro; ls /dev | sort | grep -v core | tr '\\n' ' '; echo; cat /proc/1/cgroup | grep -c cluster-";
     let (text, _) = host.run(script, |_| {}).await;
-    // 0, 1, 2 and the directory itself.
+    // Descriptors 0, 1 and 2, plus the one for the directory itself.
     let mut lines = text.lines();
     assert_eq!(lines.next(), Some("4"), "{text}");
     assert_eq!([lines.next(), lines.next(), lines.next(), lines.next()], [Some("0"), Some("0"), Some("ro"), Some("ro")], "{text}");
     assert_eq!(lines.next().map(str::trim), Some("fd full mqueue null ptmx pts random shm stderr stdin stdout tty urandom zero"));
-    assert_eq!(lines.next(), Some("0"), "the container's own group is the root that it sees: {text}");
+    assert_eq!(lines.next(), Some("0"), "the container must see its own cgroup as the root: {text}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -141,7 +141,7 @@ async fn network_modes_choose_the_namespace() {
 async fn a_hostile_image_gains_nothing_by_links() {
     let host = Host::new().await;
     let image = host.dir.path().join("image");
-    // Account files and directories that point out of the root.
+    // Add symlinks that point outside the root, for an account file and a directory.
     std::fs::remove_file(image.join("etc/group")).unwrap();
     std::os::unix::fs::symlink("/../../../../etc/group", image.join("etc/group")).unwrap();
     std::os::unix::fs::symlink("/../../../../", image.join("up")).unwrap();
@@ -149,7 +149,8 @@ async fn a_hostile_image_gains_nothing_by_links() {
     assert_eq!(text, "/up/bin/busybox\n/tmp\n");
 }
 
-/// An image's path that reads like one of the host's, so that a link to it can be followed in both.
+/// Creates a directory with the same path on the host and in the image, so that a symlink to it
+/// resolves in both.
 fn twin(host: &Host, name: &str) -> std::path::PathBuf {
     let outside = host.dir.path().join(name);
     std::fs::create_dir_all(&outside).unwrap();
@@ -157,12 +158,12 @@ fn twin(host: &Host, name: &str) -> std::path::PathBuf {
     outside
 }
 
-/// The text of a start that must fail.
+/// Returns the error message of a start that must fail.
 async fn refusal(host: &Host, change: impl FnOnce(&mut cluster_types::TaskSpec)) -> String {
     let task = host.prepare("true", change).await;
     let outcome = cluster_runtime::Runtime::start(host.runtime(), task, &[]).await;
     cluster_runtime::Runtime::remove(host.runtime(), task).await.unwrap();
-    outcome.expect_err("it was started").to_string()
+    outcome.expect_err("the container started").to_string()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -173,8 +174,8 @@ async fn an_image_whose_system_folders_are_links_writes_nothing_on_the_host() {
         std::fs::remove_dir(image.join(name)).unwrap();
         std::os::unix::fs::symlink(&canary, image.join(name)).unwrap();
         let text = refusal(&host, |_| {}).await;
-        assert_eq!(std::fs::read_dir(&canary).unwrap().count(), 0, "a linked /{name} wrote on the host");
-        assert!(text.contains(&format!("its /{name} is no plain folder")), "{text}");
+        assert_eq!(std::fs::read_dir(&canary).unwrap().count(), 0, "a symlinked /{name} caused a write on the host");
+        assert!(text.contains(&format!("invalid image: /{name} is not a directory")), "{text}");
         std::fs::remove_file(image.join(name)).unwrap();
         std::fs::create_dir(image.join(name)).unwrap();
     }
@@ -194,9 +195,10 @@ async fn a_mount_lands_where_it_reads_or_nowhere() {
         std::os::unix::fs::symlink(link, image.join("data")).unwrap();
         let target = if place == "/dev" { "/data" } else { "/data/kernel" };
         let text = refusal(&host, |spec| spec.container.mounts = vec![bind(&canary, target)]).await;
-        assert!(text.contains(&format!("is {place} in this image")), "{text}");
+        assert!(text.contains(&format!("resolves to {place} in this image")), "{text}");
     }
-    // Another container may put a link into a folder that both share (CVE-2021-30465): it leads to the container's own files.
+    // Another container can plant a symlink in a shared directory (CVE-2021-30465). It must resolve
+    // inside the container's own root.
     let shared = host.dir.path().join("shared");
     std::fs::create_dir_all(&shared).unwrap();
     std::os::unix::fs::symlink(&canary, shared.join("out")).unwrap();
@@ -217,19 +219,19 @@ async fn no_link_of_an_image_leads_a_written_file_or_a_mount_astray() {
         let _ = std::fs::remove_file(image.join(name));
         std::os::unix::fs::symlink(target, image.join(name)).unwrap();
     };
-    // A link to what is not there yet is usual: systemd's images have one.
+    // Dangling symlinks are common, for example in systemd images.
     link(&canary.join("deep/names"), "etc/resolv.conf");
     let (text, _) = host.run("cat /etc/resolv.conf", |spec| spec.container.dns = vec!["192.0.2.1".to_owned()]).await;
     assert!(text.contains("nameserver 192.0.2.1"), "{text}");
-    assert_eq!(std::fs::read_dir(&canary).unwrap().count(), 0, "its place was made on the host");
+    assert_eq!(std::fs::read_dir(&canary).unwrap().count(), 0, "the mount point was created on the host");
     for target in ["/proc/sys/kernel/core_pattern", "/proc/self/attr/exec", "/sys/kernel/uevent_helper", "/"] {
         link(std::path::Path::new(target), "etc/resolv.conf");
-        assert!(refusal(&host, |_| {}).await.contains("nothing can be mounted there"), "{target}");
+        assert!(refusal(&host, |_| {}).await.contains("where mounts are not allowed"), "{target}");
     }
     host.assert_clean();
 }
 
-/// CVE-2024-21626: a descriptor of the host that is still open is a folder like any other.
+/// CVE-2024-21626: a leaked host descriptor could be used as the working directory.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_descriptor_is_a_working_directory() {
     let host = Host::new().await;
@@ -240,7 +242,7 @@ async fn no_descriptor_is_a_working_directory() {
     host.assert_clean();
 }
 
-/// Also who may mount finds none of the host's files under his own.
+/// Even a container that may unmount its root finds no host files underneath.
 #[tokio::test(flavor = "multi_thread")]
 async fn below_the_root_there_is_nothing() {
     let host = Host::new().await;
@@ -269,7 +271,8 @@ async fn its_streams_and_signals_are_its_own() {
     assert_eq!(text, "own\nSigIgn:\t0000000000000000\n");
 }
 
-/// CVE-2021-30465: another container swaps a folder of a shared volume for a link, as fast as it can, while this one starts.
+/// CVE-2021-30465: another container repeatedly swaps a directory in a shared volume for a symlink
+/// while this one starts.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_target_that_is_swapped_meanwhile_is_covered_as_judged_or_not_at_all() {
     use cluster_runtime::Runtime as _;

@@ -1,4 +1,4 @@
-//! From the start of a container to its end.
+//! Tests the container lifecycle from start to exit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use cluster_types::{ContainerPhase, ContainerSpec, HealthSpec, HealthTest, Mount
 
 use super::fixture::Host;
 
-/// Runs until the stop signal comes, and says when it is ready for it.
+/// Prints `ready` once its signal handler is installed, then runs until the stop signal.
 const WAITS: &str = "trap 'echo stopped; exit 9' TERM; echo ready; while :; do sleep 0.1; done";
 
 fn check(line: &str) -> HealthSpec {
@@ -55,7 +55,8 @@ async fn a_container_tells_its_code() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_and_odd_data_directory_is_fine() {
-    // Longer than a path of a unix socket, and than a text of the newer way to mount; with what separates options in the older one.
+    // The path exceeds the limits of Unix socket addresses and `fsconfig` strings, and contains the
+    // option separators of `mount(2)`.
     let name = format!("{}:,{}", "a".repeat(150), "b".repeat(50));
     let host = Host::with(|config| config.data_dir = config.data_dir.join(&name).join(&name)).await;
     let (text, _) = host.run("touch /x && echo written; ls -d /etc", |_| {}).await;
@@ -103,12 +104,12 @@ async fn the_stop_signal_of_the_spec_is_used() {
 async fn a_program_ignores_no_signal_when_it_starts() {
     let host = Host::new().await;
     for init in [true, false] {
-        // Without `exec` the shell runs its own grep, with signals as it likes them.
+        // Without `exec`, the shell would run its built-in grep with its own signal dispositions.
         let task = host.start("exec grep SigIgn /proc/self/status", |spec| spec.container.init = init).await;
         host.ended(task).await;
         let output = host.output(task).await;
         let ignored = u64::from_str_radix(output.trim().trim_start_matches("SigIgn:\t"), 16).unwrap();
-        // 32 and 33 belong to the C library, which ignores them in whatever it spawns.
+        // Signals 32 and 33 belong to libc, which ignores them in processes that it spawns.
         assert_eq!(ignored & 0x7fff_ffff, 0, "init {init}: {output}");
         host.runtime().remove(task).await.unwrap();
     }
@@ -129,13 +130,14 @@ async fn who_ignores_the_signal_is_killed_with_all_children() {
 #[tokio::test(flavor = "multi_thread")]
 async fn orphans_are_reaped() {
     let host = Host::new().await;
-    // The inner shells end before their sleeps, which so become children of PID 1 and end a little later.
+    // The subshells exit before their sleeps, which are reparented to PID 1 and exit shortly
+    // afterwards.
     let script = "for i in 1 2 3 4 5; do (sleep 0.05 &); done; sleep 0.5; grep -l zombie /proc/[0-9]*/status | wc -l";
     let (text, _) = host.run(script, |_| {}).await;
     assert_eq!(text.trim(), "0");
 }
 
-/// What a start says, and the code that the container then has.
+/// Starts a container that must be rejected, and returns the error message and the exit code.
 async fn refused(host: &Host, change: impl FnOnce(&mut TaskSpec)) -> (String, Option<i32>) {
     let task: TaskId = host.prepare("true", change).await;
     let error = host.runtime().start(task, &[]).await.unwrap_err();

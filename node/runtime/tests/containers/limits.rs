@@ -1,4 +1,4 @@
-//! Limits that the kernel holds a container to.
+//! Tests that the kernel enforces a container's resource limits.
 
 use cluster_runtime::Runtime as _;
 use cluster_types::{Limits, Ulimit};
@@ -10,7 +10,7 @@ const MIB: u64 = 1024 * 1024;
 #[tokio::test(flavor = "multi_thread")]
 async fn too_much_memory_ends_it_and_says_so() {
     let host = Host::new().await;
-    // /dev/shm counts as memory of the container.
+    // /dev/shm counts toward the container's memory limit.
     let limits = Limits { memory: 32 * MIB, ..Limits::default() };
     let (_, ended) = host.run("exec dd if=/dev/zero of=/dev/shm/x bs=1M count=60", |spec| spec.limits = limits).await;
     assert_eq!(ended.container.exit_code, Some(137), "{ended:?}");
@@ -26,7 +26,7 @@ async fn processes_are_counted() {
     assert!(text.contains("can't fork") && !text.contains("all"), "{text}");
     assert_ne!(ended.container.exit_code, Some(0));
     let seen = "cd /sys/fs/cgroup; cat pids/pids.max 2>/dev/null || cat pids.max";
-    assert_eq!(host.run(seen, |_| {}).await.0, "4096\n", "also where nobody asked for a limit");
+    assert_eq!(host.run(seen, |_| {}).await.0, "4096\n", "a default PID limit applies");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -67,7 +67,8 @@ async fn any_user_can_listen_on_port_80_and_open_ping_sockets() {
 #[tokio::test(flavor = "multi_thread")]
 async fn granted_resources_are_named_and_their_devices_can_be_used() {
     let host = Host::new().await;
-    // A device that no container has by itself; reading it gives nothing, and is refused where it is not granted.
+    // Use a device that containers do not get by default. Opening it has no side effects and fails
+    // unless it is granted.
     let device = ["/dev/loop-control", "/dev/fuse", "/dev/net/tun"].into_iter().find(|path| std::path::Path::new(path).exists());
     let Some(device) = device else { return };
     let script = format!("env | grep RESOURCE | sort; [ -c {device} ] && (: < {device}) && echo opened");

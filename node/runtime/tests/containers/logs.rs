@@ -1,4 +1,4 @@
-//! What a container writes, and how it is read.
+//! Tests writing and reading container logs.
 
 use cluster_runtime::{LogLimits, LogOptions, Runtime};
 use futures::StreamExt as _;
@@ -39,7 +39,7 @@ async fn a_follower_goes_through_rotations_and_ends_with_the_container() {
 async fn nobody_reading_holds_nobody_up() {
     let host = Host::with(|config| config.log = LogLimits { file_bytes: 100_000, files: 2 }).await;
     let task = host.start("echo first; head -c 5000000 /dev/zero | tr '\\0' 'x' | head -c 5000000; echo; echo last", |_| {}).await;
-    // A reader that opened the log and never reads on.
+    // This reader opens the log and never reads from it.
     let _slow = host.runtime().logs(task, LogOptions { follow: true, ..LogOptions::default() }).await.unwrap();
     assert_eq!(host.ended(task).await.container.exit_code, Some(0));
     let tail = host.lines(task, LogOptions { tail: Some(1), ..LogOptions::default() }).await;

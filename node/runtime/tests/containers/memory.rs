@@ -1,4 +1,4 @@
-//! What a running container costs in memory beside its own program.
+//! Tests the memory overhead of a running container.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use cluster_runtime::Runtime as _;
 
 use super::fixture::Host;
 
-/// Proportional set size of a process, in KiB: shared pages count by their share.
+/// Returns a process's proportional set size in KiB, which divides shared pages among their users.
 fn pss(pid: i32) -> u64 {
     figure(&format!("/proc/{pid}/smaps_rollup"), "Pss:")
 }
@@ -17,7 +17,7 @@ fn figure(file: &str, name: &str) -> u64 {
     value.trim().trim_end_matches(" kB").parse().unwrap()
 }
 
-#[expect(clippy::print_stderr, reason = "figures for whoever wants them")]
+#[expect(clippy::print_stderr, reason = "prints the measurements")]
 #[tokio::test(flavor = "multi_thread")]
 async fn helpers_share_their_memory() {
     let host = Host::new().await;
@@ -34,22 +34,22 @@ async fn helpers_share_their_memory() {
             inits += pss(i32::try_from(observed.container.pid.unwrap()).unwrap());
         }
         let of = count as u64;
-        eprintln!("{count} containers: keeper {} KiB, init {} KiB each", keepers / of, inits / of);
+        eprintln!("{count} containers: monitor {} KiB, init {} KiB each", keepers / of, inits / of);
         figures.push((keepers + inits) / of);
     }
-    assert!(figures[1] < figures[0], "the helpers share nothing: {figures:?} KiB");
+    assert!(figures[1] < figures[0], "the shim processes share no memory: {figures:?} KiB");
     for task in tasks {
         host.runtime().remove(task).await.unwrap();
     }
     host.assert_clean();
 }
 
-/// KiB of the sealed program that a process has mapped.
+/// Returns how many KiB of the sealed shim binary a process has resident.
 fn mapped(pid: i32) -> u64 {
     figure(&format!("/proc/{pid}/status"), "RssShmem:")
 }
 
-/// When a container runs out of memory the kernel kills its largest process, and counts what is mapped.
+/// The OOM killer picks a container's largest process, and mapped pages count toward the size.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_init_lets_go_of_the_program_that_made_its_container() {
     let host = Host::new().await;
@@ -60,7 +60,7 @@ async fn an_init_lets_go_of_the_program_that_made_its_container() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), is_slim).await.expect("the init has less than half of what its keeper has");
+    tokio::time::timeout(Duration::from_secs(30), is_slim).await.expect("the init maps less than half as much as its monitor");
     host.runtime().remove(task).await.unwrap();
     host.assert_clean();
 }

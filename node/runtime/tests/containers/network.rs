@@ -1,4 +1,4 @@
-//! Containers with addresses, on a host that is a network namespace made for the test.
+//! Tests container networking, with a dedicated network namespace as the host.
 
 use std::process::Command;
 
@@ -15,10 +15,11 @@ use super::fixture::{Host, PATIENCE};
 /// Set in the process that runs inside the namespace.
 const INSIDE: &str = "CLUSTER_TEST_INSIDE";
 
-/// Whether this process is the one inside; otherwise that one has run, and all was well there.
+/// Returns true in the process inside the namespace. Otherwise reruns the test there, asserts that
+/// it passes, and returns false.
 async fn inside(test: &str) -> bool {
     if std::env::var_os(INSIDE).is_some() {
-        // A host has an address, from which it reaches its containers.
+        // The host needs an address from which to reach its containers.
         for step in ["link set lo up", "address add 192.0.2.1/32 dev lo"] {
             assert!(Command::new("ip").args(step.split(' ')).status().unwrap().success());
         }
@@ -33,7 +34,7 @@ async fn inside(test: &str) -> bool {
     false
 }
 
-/// A network of its own for a test.
+/// Opens a separate host network for a test.
 async fn network(dir: &TempDir) -> HostNetwork {
     HostNetwork::open(NetworkConfig { tag: "rt".to_owned(), dir: dir.path().to_owned() }).await.unwrap()
 }
@@ -69,7 +70,7 @@ async fn a_container_is_reached_at_its_address() {
     host.line(task, "nameserver 169.254.1.53").await;
     let answer = async {
         loop {
-            // It may not listen yet.
+            // The server may not be listening yet.
             if let Ok(mut stream) = TcpStream::connect((address.as_str(), 8080)).await {
                 stream.write_all(b"GET /a.txt HTTP/1.0\r\n\r\n").await.unwrap();
                 let mut text = String::new();
@@ -79,14 +80,15 @@ async fn a_container_is_reached_at_its_address() {
             tokio::task::yield_now().await;
         }
     };
-    let answer = timeout(PATIENCE, answer).await.expect("nobody answers");
+    let answer = timeout(PATIENCE, answer).await.expect("the server never responded");
     assert!(answer.ends_with("from the container\n"), "{answer}");
     host.runtime().remove(task).await.unwrap();
     host.assert_clean();
     close(&network, &dir).await;
 }
 
-/// The managers may give it away as soon as they hear of the end; the log stays until the container is removed.
+/// The managers may reassign the address as soon as the exit is reported. The log stays until the
+/// container is removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_address_is_free_once_the_end_is_told() {
     if !inside("an_address_is_free_once_the_end_is_told").await {
@@ -100,7 +102,7 @@ async fn an_address_is_free_once_the_end_is_told() {
     let first = host.start("echo first; exit 3", attached).await;
     assert_eq!(host.ended(first).await.container.exit_code, Some(3));
     assert_eq!(network.asker([10, 196, 0, 5].into()), None);
-    // A program that cannot be started has ended, too.
+    // A failed start counts as an exit too.
     let broken = host.prepare("true", |spec| (spec.network, spec.container.args) = (NetworkMode::Default, vec!["nope".to_owned()])).await;
     assert!(host.runtime().start(broken, &[]).await.is_err());
     assert_eq!(host.ended(broken).await.phase, ContainerPhase::Exited);
@@ -108,7 +110,7 @@ async fn an_address_is_free_once_the_end_is_told() {
     let second = host.start("exec sleep 1000", attached).await;
     assert_eq!(network.asker([10, 196, 0, 5].into()).map(|asker| asker.task), Some(second));
     assert_eq!(host.output(first).await, "first\n");
-    // It ends while no agent runs.
+    // The container exits while the agent is down.
     host.agent = None;
     kill(&host, second).await;
     host.agent = Some(EmbeddedRuntime::open(host.config.clone()).await.unwrap());
@@ -121,7 +123,7 @@ async fn an_address_is_free_once_the_end_is_told() {
     close(&network, &dir).await;
 }
 
-/// Kills a container, and waits until its keeper has written how it ended.
+/// Kills a container and waits until its monitor has recorded the exit.
 async fn kill(host: &Host, task: TaskId) {
     let folder = host.config.data_dir.join("containers").join(task.to_string());
     let state: serde_json::Value = serde_json::from_slice(&std::fs::read(folder.join("state.json")).unwrap()).unwrap();
@@ -132,7 +134,7 @@ async fn kill(host: &Host, task: TaskId) {
             tokio::task::yield_now().await;
         }
     };
-    timeout(PATIENCE, written).await.expect("the end is not recorded");
+    timeout(PATIENCE, written).await.expect("the exit was not recorded");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -145,7 +147,7 @@ async fn a_task_without_an_address_is_refused() {
     let host = Host::with(|config| config.network = Some(network.clone())).await;
     let config: ContainerConfig = host.config_of("true", |spec| spec.network = NetworkMode::Default);
     let error = host.runtime().prepare(&config).await.unwrap_err();
-    assert!(matches!(&error, RuntimeError::Rejected(words) if words.contains("no address")), "{error}");
+    assert!(matches!(&error, RuntimeError::Rejected(words) if words.contains("no network address")), "{error}");
     host.assert_clean();
     close(&network, &dir).await;
 }

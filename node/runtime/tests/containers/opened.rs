@@ -1,4 +1,4 @@
-//! Containers that are open to their host, as far as their spec says and no further.
+//! Tests that containers get exactly the host access that their spec grants.
 
 use cluster_runtime::{Exec, Runtime as _};
 use cluster_types::{DeviceMount, Guard, Isolation, Mount, MountKind, Shared};
@@ -8,7 +8,7 @@ use super::fixture::Host;
 
 const STATUS: &str = "grep -E '^(CapEff|Seccomp:)' /proc/self/status | tr -s '\\t\\n' ' '; echo";
 
-/// Where a host has unified control groups, nothing says which devices may be used in which way.
+/// Returns whether the host uses cgroup v2, where these tests skip the per-access device checks.
 fn is_unified() -> bool {
     std::path::Path::new("/sys/fs/cgroup/cgroup.controllers").exists()
 }
@@ -35,7 +35,7 @@ async fn a_device_can_be_used_as_far_as_is_said() {
     assert!(text.contains("written") && text.contains("another"), "{text}");
 }
 
-/// A mount in `/dev` may lead to a folder of the host, or to one that another container writes to.
+/// A mount below `/dev` may be a host directory or one that another container can write to.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_device_is_made_in_what_is_mounted() {
     let host = Host::new().await;
@@ -61,7 +61,7 @@ async fn a_privileged_container_may_do_everything() {
         "{STATUS}; busybox mount -t tmpfs none /tmp && echo mounted; (: </dev/loop7) && echo device; cat /proc/timer_list | head -c 5; \
          test -w /proc/sys/kernel/panic && busybox mount | grep -E ' /(sys|proc/sys) ' | cut -d' ' -f3,6 | cut -d, -f1"
     );
-    // All that the host has itself.
+    // A privileged container gets all the capabilities that the host has.
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let own = status.lines().find_map(|line| line.strip_prefix("CapPrm:")).unwrap().trim();
     for init in [true, false] {
@@ -96,7 +96,7 @@ async fn what_is_shared_with_the_host_is_the_hosts_own_and_the_rest_is_not() {
     }
 }
 
-/// Nothing but its control group holds the processes of such a container together.
+/// In the host's PID namespace, only the cgroup identifies the container's processes.
 #[tokio::test(flavor = "multi_thread")]
 async fn all_processes_end_with_a_container_that_sees_the_hosts() {
     let host = Host::new().await;

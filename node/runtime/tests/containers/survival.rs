@@ -1,4 +1,4 @@
-//! What happens when a process between the agent and its containers dies, or the host.
+//! Tests recovery after a crash of the agent, a shim process or the host.
 
 use std::mem::ManuallyDrop;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,11 +11,11 @@ use tokio::time::timeout;
 
 use super::fixture::{Host, PATIENCE};
 
-/// Counts, and ends with 3 when it is told to.
+/// Prints increasing numbers, and exits with code 3 on SIGTERM.
 const COUNTS: &str = "trap 'exit 3' TERM; i=0; while :; do echo $i; i=$((i+1)); sleep 0.02; done";
 
 impl Host {
-    /// As if the agent had been killed and started again: nothing of the old one is asked or told.
+    /// Simulates an agent that is killed and restarted, without a clean shutdown.
     async fn restart(&mut self) {
         self.agent = None;
         self.agent = Some(EmbeddedRuntime::open(self.config.clone()).await.unwrap());
@@ -26,7 +26,7 @@ fn kill(pid: i32) {
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::SIGKILL).unwrap();
 }
 
-/// The numbers of the log are without gaps.
+/// Asserts that the numbers in the log have no gaps.
 fn assert_whole(text: &str) {
     let numbers: Vec<u64> = text.lines().map(|line| line.parse().unwrap()).collect();
     assert_eq!(numbers, (0..numbers.len() as u64).collect::<Vec<_>>());
@@ -54,7 +54,8 @@ async fn a_new_agent_finds_the_same_processes() {
     host.assert_clean();
 }
 
-/// Who reads what it has written finds it as it is at one moment. An agent that ends meanwhile leaves nothing that stands still for ever.
+/// Freezing gives a consistent view of the writable layer. An agent that dies in the meantime must
+/// not leave the container frozen.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_is_held_until_it_is_read_or_a_new_agent_comes() {
     let mut host = Host::new().await;
@@ -99,14 +100,14 @@ async fn a_dead_keeper_is_replaced_and_no_line_is_lost() {
     kill(keeper);
     let mut follow = host.runtime().logs(task, LogOptions { follow: true, ..LogOptions::default() }).await.unwrap();
     let more = async { while follow.next().await.unwrap().unwrap().text != b"60" {} };
-    timeout(PATIENCE, more).await.expect("the container writes no more");
+    timeout(PATIENCE, more).await.expect("the container stopped writing");
     assert_ne!(host.keeper(task), keeper);
     assert_eq!(host.runtime().observe(task).await.unwrap().container.pid, pid);
     host.runtime().stop(task).await.unwrap();
     let ended = host.ended(task).await;
     assert_eq!(ended.container.exit_code, Some(255));
-    assert!(ended.error.unwrap().contains("not known"));
-    // One chunk that the dead keeper had taken may be lost; what it had not taken is not.
+    assert!(ended.error.unwrap().contains("exit code is unknown"));
+    // One chunk that the dead monitor had already read may be lost, but unread output is not.
     let text = host.output(task).await;
     assert!(text.lines().count() >= 60, "{text}");
     host.runtime().remove(task).await.unwrap();
@@ -143,7 +144,7 @@ async fn a_dead_spawner_is_replaced() {
     host.assert_clean();
 }
 
-/// The kill comes a little later each time, until a start was faster.
+/// The monitor is killed slightly later in each round, until the start completes first.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_keeper_killed_at_any_moment_of_a_start_leaves_nothing_that_nobody_knows() {
     let host = Host::new().await;
@@ -157,7 +158,7 @@ async fn a_keeper_killed_at_any_moment_of_a_start_leaves_nothing_that_nobody_kno
         let killer = || {
             let mut keepers = std::iter::repeat_with(|| children(spawner).into_iter().find(is_new));
             let keeper = keepers.find(|keeper| keeper.is_some() || is_started.load(Ordering::Relaxed)).flatten();
-            #[expect(clippy::disallowed_methods, reason = "a thread of its own, for less than the timers of tokio can tell")]
+            #[expect(clippy::disallowed_methods, reason = "runs on its own thread, and the delay is below the resolution of tokio's timers")]
             std::thread::sleep(delay);
             keeper.filter(|keeper| is_new(keeper) && !is_started.load(Ordering::Relaxed)).map(kill).is_some()
         };
@@ -166,7 +167,7 @@ async fn a_keeper_killed_at_any_moment_of_a_start_leaves_nothing_that_nobody_kno
             let start = timeout(PATIENCE, host.runtime().start(task, &[]));
             let started = tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(start));
             is_started.store(true, Ordering::Relaxed);
-            (killer.join().unwrap(), started.expect("a start ends"))
+            (killer.join().unwrap(), started.expect("the start returns"))
         });
         let phase = host.runtime().observe(task).await.unwrap().phase;
         assert!(phase != ContainerPhase::Prepared, "after {delay:?}: {started:?}");
@@ -186,7 +187,7 @@ fn children(pid: i32) -> Vec<i32> {
     list.split_whitespace().map(|child| child.parse().unwrap()).collect()
 }
 
-/// As on a disk that is full when a host first runs a version that has one.
+/// This can happen if the disk is full when the base layer is first created.
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_run_where_no_floor_can_be_laid() {
     let mut host = Host::new().await;
@@ -208,7 +209,7 @@ async fn after_a_reboot_everything_has_ended() {
     let started = host.start("exit 0", |_| {}).await;
     host.ended(started).await;
     let prepared = host.prepare("true", |_| {}).await;
-    // A container of another boot: started, and nothing is known of its end.
+    // Simulate containers from an earlier boot that have no exit record.
     for task in [started, prepared] {
         let dir = host.config.data_dir.join("containers").join(task.to_string());
         let file = dir.join("container.json");
@@ -221,7 +222,7 @@ async fn after_a_reboot_everything_has_ended() {
     let Observed { phase, container, error, .. } = host.runtime().observe(started).await.unwrap();
     assert_eq!((phase, container.exit_code), (ContainerPhase::Exited, Some(255)));
     assert!(error.unwrap().contains("restarted"));
-    assert_eq!(host.runtime().list().await.unwrap(), [started], "what was only prepared is gone");
+    assert_eq!(host.runtime().list().await.unwrap(), [started], "a container that was only prepared is removed");
     host.runtime().remove(started).await.unwrap();
     host.assert_clean();
 }
@@ -230,7 +231,8 @@ async fn after_a_reboot_everything_has_ended() {
 async fn debris_of_a_crash_is_cleared() {
     let mut host = Host::new().await;
     let task = host.start("exec sleep 1000", |_| {}).await;
-    // The folder of a half-made container, and a group with a process that belongs to none.
+    // Leave the directory of a half-prepared container, and a cgroup whose process belongs to no
+    // container.
     let half = host.config.data_dir.join("containers").join(TaskId::from_bits(77).to_string());
     std::fs::create_dir_all(half.join("upper")).unwrap();
     let lost = host.config.data_dir.join("containers").join(task.to_string());

@@ -1,4 +1,5 @@
-//! A host that has only the second version of control groups. This machine's controllers may be the first version's: then there are none in it.
+//! Tests a host with only cgroup v2. If this machine binds its controllers to v1, the v2 tree has
+//! none.
 
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
@@ -7,7 +8,8 @@ use super::fixture::Host;
 
 const GROUPS: &str = "/sys/fs/cgroup";
 
-/// The runtime and all that it starts see what this thread sees.
+/// Mounts the v2 tree on `/sys/fs/cgroup` for this thread. The runtime and its processes inherit
+/// that view.
 fn leave_only_the_unified_tree() {
     let none: Option<&str> = None;
     let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap();
@@ -23,7 +25,7 @@ async fn a_container_is_born_in_its_group_and_held_to_its_devices() {
     let host = Host::new().await;
     let script = "grep ^0: /proc/self/cgroup; grep -qx $$ /sys/fs/cgroup/cgroup.procs && echo member; mkdir /sys/fs/cgroup/x 2>/dev/null || echo fixed; \
                   head -c1 /dev/zero | wc -c; mknod /dev/log c 1 11 && (: </dev/log) 2>/dev/null || echo held";
-    // One with a volume enters its group later.
+    // A container with a volume joins its cgroup later.
     for image in ["busybox", "busybox-with-volume"] {
         let (text, _) = host.run(script, |spec| spec.container.image = image.to_owned()).await;
         assert_eq!(text, "0::/\nmember\nfixed\n1\nheld\n", "{image}");

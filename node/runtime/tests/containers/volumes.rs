@@ -1,4 +1,5 @@
-//! Volumes: filled from the image once, kept under their names, or gone with their task.
+//! Tests volumes: populating them from the image, keeping named ones, and removing unnamed ones
+//! with their task.
 
 use std::fs;
 use std::io::Write as _;
@@ -36,7 +37,7 @@ async fn a_new_volume_has_what_the_image_has_there_and_keeps_what_is_written() {
     let (text, _) = host.run(&look.replace("/data", "/seed"), with("db", "/seed")).await;
     assert_eq!(text, "711 0 0\n2751 0 0\n644 7 8\n/etc/passwd\nfrom the image\n");
     let (text, _) = host.run("cat /data/sub/file", with("db", "/data")).await;
-    assert_eq!(text, "from the image+new\n", "it is the same one at another place");
+    assert_eq!(text, "from the image+new\n", "the same volume is mounted at another target");
     assert_eq!(fs::read_to_string(seed.join("sub/file")).unwrap(), "from the image");
     let own = host.config.volumes_dir.join("db");
     assert_eq!(fs::metadata(&own).unwrap().mode() & 0o777, 0o700);
@@ -47,14 +48,14 @@ async fn a_new_volume_has_what_the_image_has_there_and_keeps_what_is_written() {
     };
     assert_eq!(host.run("ls -A /seed", empty).await.0, "");
 
-    // Its size, and its end: not while a container has it.
+    // Check its size, and that it cannot be removed while in use.
     let sizes = host.runtime().volume_sizes(&["db".to_owned(), "other".to_owned()]).await;
     assert!(sizes.len() == 1 && sizes["db"].bytes > 0 && !sizes["db"].is_partial, "{sizes:?}");
     let task = host.start("sleep 1000", with("db", "/data")).await;
     let refused = host.runtime().remove_volume("db").await.unwrap_err().to_string();
-    assert!(refused.contains("uses it"), "{refused}");
+    assert!(refused.contains("is in use by"), "{refused}");
     host.runtime().remove(task).await.unwrap();
-    // One that is about to start would write where nobody looks any more.
+    // A prepared container counts as a user too, because it would write to the removed directory.
     let next = host.prepare("true", with("db", "/data")).await;
     assert!(host.runtime().remove_volume("db").await.is_err());
     host.runtime().remove(next).await.unwrap();
@@ -63,7 +64,7 @@ async fn a_new_volume_has_what_the_image_has_there_and_keeps_what_is_written() {
     assert!(!own.exists() && host.runtime().remove_volume("../image").await.is_err());
 }
 
-/// A folder of the user's host: what came with the task is in the new volume, and never again in one that is there.
+/// Files uploaded with the task populate a new volume, but never an existing one.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_volume_begins_with_the_files_that_come_with_the_task() {
     let host = Host::new().await;
@@ -94,19 +95,20 @@ async fn a_new_volume_begins_with_the_files_that_come_with_the_task() {
     assert_eq!(text, "a file\n. 711 7 8\nempty/deep 755 0 0\nnothing 644 0 0\nrun 750 7 8\nfirst\n");
     fs::write(folder.join("run"), "other").unwrap();
     assert_eq!(host.run_with(&pieces(false), "cat /data/run", with("db")).await, "first+more\n");
-    // Without a name it is the task's own. A plain tar says nothing of owners, and its files are as old as the volume.
+    // An unnamed volume belongs to the task. A reproducible tar has no owners, and its files get
+    // the current time.
     let look = "cd /data; stat -c '%n %a %u' . run; cat run; test $(stat -c %Y run) -gt 1000 || echo old";
     assert_eq!(host.run_with(&pieces(true), look, with("")).await, ". 755 0\nrun 755 0\nother\n");
 }
 
-/// An extended attribute of a file.
+/// Reads the `user.note` extended attribute of a file.
 fn note(path: &Path) -> String {
     let mut value = vec![0; 100];
     let length = rustix::fs::getxattr(path, "user.note", value.as_mut_slice()).unwrap();
     String::from_utf8_lossy(&value[..length]).into_owned()
 }
 
-/// What a volume gives out.
+/// Exports a volume and returns the tar archive.
 async fn exported(host: &Host, name: &str) -> Vec<u8> {
     let mut execution = host.runtime().export_volume(name).await.unwrap();
     let mut tar = Vec::new();
@@ -128,14 +130,14 @@ async fn data_comes_in_whole_or_not_at_all_and_never_under_a_container() {
     host.run("echo two >/data/file", with("db", "/data")).await;
     assert!(import(&one, false).await.unwrap_err().contains("has data"));
     assert!(import(&one[..one.len() / 2], true).await.is_err());
-    assert_eq!(file(), "two\n", "nothing of a half");
+    assert_eq!(file(), "two\n", "a truncated archive must not change the volume");
     let task = host.start("sleep 1000", with("db", "/data")).await;
-    assert!(import(&one, true).await.unwrap_err().contains("uses volume"));
+    assert!(import(&one, true).await.unwrap_err().contains("is using volume"));
     host.runtime().remove(task).await.unwrap();
     import(&one, true).await.unwrap();
     assert_eq!(file(), "one\n");
     assert_eq!(host.run("stat -c %h /data/file; cat /data/too", with("db", "/data")).await.0, "2\none\n");
-    // What an earlier life of the agent was still taking goes at the next start, as does what was replaced.
+    // The replaced data and the failed import are deleted in the background.
     let left = || fs::read_dir(&host.config.volumes_dir).unwrap().count();
     while left() > 1 {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
@@ -143,7 +145,7 @@ async fn data_comes_in_whole_or_not_at_all_and_never_under_a_container() {
     assert!(host.runtime().import_volume("../x", Box::new(std::io::empty()), true).await.is_err());
 }
 
-/// A copy of something that is deleted under it, or of what is about to be replaced, must not pass for the data.
+/// An export must fail if its data is deleted or about to be replaced.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_export_outlives_the_data_that_it_reads() {
     let host = Host::new().await;
@@ -156,7 +158,7 @@ async fn no_export_outlives_the_data_that_it_reads() {
         read.unwrap();
         ended.map_err(|error| error.to_string())
     };
-    // More than a pipe takes: it is in the middle of it.
+    // The volume is larger than the pipe, so the export blocks partway through.
     let begun = host.runtime().export_volume("db").await.unwrap();
     tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     import(Box::new(std::io::Cursor::new(tar))).await.unwrap();
@@ -175,7 +177,7 @@ async fn no_export_outlives_the_data_that_it_reads() {
         refused
     };
     let (broken, refused) = tokio::join!(import(Box::new(reader)), meanwhile);
-    assert!(broken.is_err() && refused.contains("on its way into it"), "{refused}");
+    assert!(broken.is_err() && refused.contains("an import into the volume is in progress"), "{refused}");
 
     let begun = host.runtime().export_volume("db").await.unwrap();
     tokio::time::sleep(std::time::Duration::from_millis(100)).await;
@@ -183,7 +185,8 @@ async fn no_export_outlives_the_data_that_it_reads() {
     assert!(said(begun).await.is_err());
 }
 
-/// Whoever sends it may be gone without a word, and the managers forget the copy when this node has deleted it.
+/// The sender may have disconnected silently, and the managers stop tracking the copy once this
+/// node has deleted it.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_on_its_way_into_a_volume_goes_with_it() {
     let host = Host::new().await;
@@ -204,7 +207,7 @@ async fn what_is_on_its_way_into_a_volume_goes_with_it() {
         drop(writer);
     };
     let (taken, ()) = tokio::join!(host.runtime().import_volume("db", Box::new(reader), false), meanwhile);
-    assert!(taken.is_err(), "it came after the volume was gone");
+    assert!(taken.is_err(), "the import completed after the volume was removed");
     assert!(!host.config.volumes_dir.join("db/data").exists());
 }
 
@@ -220,7 +223,7 @@ async fn the_volumes_of_an_image_can_be_written_and_go_with_their_task() {
         "echo a >/cache/a; cat /cache/a; { echo b >/b || echo sealed; mknod /cache/disk b 8 0; head -c 1 /cache/disk; } 2>/dev/null";
     for _ in 0..2 {
         let (text, _) = host.run(&format!("ls -A /cache; {script}"), sealed).await;
-        assert_eq!(text, "a\nsealed\n", "nothing of another task, and no device");
+        assert_eq!(text, "a\nsealed\n", "no data from another task is visible, and devices are unusable");
     }
     assert_eq!(fs::read_dir(&host.config.volumes_dir).unwrap().count(), 0);
 }
@@ -234,7 +237,7 @@ async fn no_link_of_an_image_fills_a_volume_from_the_host() {
     symlink(&canary, image.join("out")).unwrap();
     symlink(format!("/../../../..{}", canary.display()), image.join("up")).unwrap();
     for target in ["/out", "/up"] {
-        // Whether such a target can be mounted at all is not what this is about.
+        // It does not matter here whether the mount succeeds.
         let task = host.prepare("true", with("stolen", if target == "/out" { "/out" } else { "/up" })).await;
         let _ = host.runtime().start(task, &[]).await;
         host.runtime().remove(task).await.unwrap();

@@ -1,4 +1,4 @@
-//! Copies between folders, by docker's table of what becomes of them, and tars that mean harm.
+//! Tests the destination rules of `docker cp` and the handling of malicious archives.
 
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 
@@ -6,7 +6,8 @@ use tar::{Builder, Header};
 
 use super::*;
 
-/// Copies within a folder: `from` with docker's `/.` for contents alone.
+/// Copies `from` to `to`, both below `root`. As in Docker, a trailing `/.` copies only the
+/// contents.
 fn copy(root: &Path, from: &str, to: &str) -> io::Result<()> {
     let (from, contents) = from.strip_suffix("/.").map_or((from, false), |folder| (folder, true));
     let (from, mut tar) = (root.join(from), Vec::new());
@@ -88,13 +89,13 @@ fn a_tar_writes_nothing_outside_of_the_folder_that_was_named() {
         header.set_mode(0o777);
         header.set_uid(0);
         header.set_gid(0);
-        // Names that the library refuses to write.
+        // Set the name directly, because the `tar` crate refuses to write such names.
         header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
         link.into_iter().for_each(|link| header.set_link_name_literal(link.as_os_str().as_encoded_bytes()).unwrap());
         header.set_cksum();
         tar.append(&header, content).unwrap();
     };
-    for (evil, why) in [("../secret/x", "leads out"), ("out/x", "leads out"), ("hard", "No such file")] {
+    for (evil, why) in [("../secret/x", "outside the destination"), ("out/x", "outside the destination"), ("hard", "No such file")] {
         let mut tar = Builder::new(Vec::new());
         entry(&mut tar, EntryType::Directory, "./", None, b"");
         entry(&mut tar, EntryType::Symlink, "out", Some(&secret), b"");
@@ -111,9 +112,9 @@ fn a_tar_writes_nothing_outside_of_the_folder_that_was_named() {
     let mut tar = Builder::new(Vec::new());
     entry(&mut tar, EntryType::Link, "x", Some(Path::new("/etc/passwd")), b"");
     let refused = unpack(tar.into_inner().unwrap().as_slice(), &root.path().join("x"), &Source { name: "x".into(), contents: false });
-    assert!(refused.unwrap_err().to_string().ends_with("a hard link came in its place"));
+    assert!(refused.unwrap_err().to_string().ends_with("expected a file, but the archive contains a hard link"));
 
-    // A folder that is there stays as open as it is, and beside a file comes nothing.
+    // An existing directory keeps its mode, and copying one file does not extract other entries.
     let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
     let (before, mut tar) = (mode(&secret), Builder::new(Vec::new()));
     entry(&mut tar, EntryType::Directory, "./", None, b"");

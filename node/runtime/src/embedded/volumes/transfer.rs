@@ -1,5 +1,6 @@
-//! The data of a volume goes out as a tar, and comes in as one. What comes is unpacked aside and takes its place in one step, when all of it is there
-//! and on the disk: whoever is killed when, the volume has either what it had or what came.
+//! Exports and imports volumes as tar archives. An import is extracted to a temporary directory,
+//! synced, and swapped in atomically, so after a crash the volume has either the old data or the
+//! new data.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read};
@@ -16,23 +17,24 @@ use crate::record::private_dir;
 use crate::usage::now_ns;
 use crate::{Execution, RuntimeError, archive};
 
-/// Bytes that are written at once.
+/// The size of the export's write buffer.
 const CHUNK: usize = 256 << 10;
 
-/// A tar of the data, as output. It fails at its end when the data was removed or replaced meanwhile, for then it may be a part of what was there, and
-/// when other data is on its way in, for whoever moves the volume with this tar would lose that.
+/// Streams a volume as a tar archive. The export fails at the end if the data was removed or
+/// replaced in the meantime, because the archive may be incomplete. It also fails if an import is
+/// in progress, because a move based on this archive would lose the imported data.
 pub(crate) fn export(shared: &Shared, name: &str) -> Result<Execution, RuntimeError> {
     let data = shared.config.volumes_dir.join(named(name)?).join("data");
     if !data.is_dir() {
-        return Err(RuntimeError::Failed(format!("it has no data of volume `{name}`")));
+        return Err(RuntimeError::Failed(format!("this node has no data for volume `{name}`")));
     }
-    let Streams { input, output, errors, control, theirs: [_, out, _] } = Streams::pipes().map_err(failed("make a pipe"))?;
+    let Streams { input, output, errors, control, theirs: [_, out, _] } = Streams::pipes().map_err(failed("create a pipe"))?;
     let (dir, name) = (shared.config.volumes_dir.clone(), name.to_owned());
     let packing = tokio::task::spawn_blocking(move || {
         let before = at_rest(&dir, &name)?;
         archive::pack_volume(&data, BufWriter::with_capacity(CHUNK, File::from(out)))?;
         let stayed = at_rest(&dir, &name)? == before;
-        if stayed { Ok(()) } else { Err(io::Error::other("its data was removed or replaced meanwhile")) }
+        if stayed { Ok(()) } else { Err(io::Error::other("its data was removed or replaced during the export")) }
     });
     let ended = Box::pin(async move {
         let packed = packing.await.map_err(failed("read the volume"))?;
@@ -41,15 +43,15 @@ pub(crate) fn export(shared: &Shared, name: &str) -> Result<Execution, RuntimeEr
     Ok(Execution { input, output, errors, control, ended })
 }
 
-/// Which folder has the data of a volume, if any, unless other data comes in.
+/// Returns the inode of a volume's data directory, if it exists. Fails if an import is in progress.
 fn at_rest(dir: &Path, name: &str) -> io::Result<Option<u64>> {
     if !coming(dir, name)?.is_empty() {
-        return Err(io::Error::other("other data is on its way into it: try again when that is over"));
+        return Err(io::Error::other("an import into the volume is in progress: try again when it has finished"));
     }
     Ok(fs::metadata(dir.join(name).join("data")).ok().map(|data| data.ino()))
 }
 
-/// The folders with data that is on its way into a volume.
+/// Returns the temporary directories of a volume's imports.
 pub(super) fn coming(dir: &Path, name: &str) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -60,7 +62,7 @@ pub(super) fn coming(dir: &Path, name: &str) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Takes a tar as the data. Nothing comes of it when this is dropped before its end.
+/// Imports a tar archive as a volume's data. Dropping the future cancels the import.
 pub(crate) async fn import(shared: &Arc<Shared>, name: &str, tar: Box<dyn Read + Send>, replace: bool) -> Result<(), RuntimeError> {
     named(name)?;
     let wanted = CancellationToken::new();
@@ -74,9 +76,9 @@ pub(crate) async fn import(shared: &Arc<Shared>, name: &str, tar: Box<dyn Read +
 struct Import<'a> {
     shared: &'a Shared,
     name: &'a str,
-    /// Whether data that is there may go.
+    /// Whether existing data may be replaced.
     replace: bool,
-    /// Nobody waits for it any more.
+    /// Canceled when the caller drops the future.
     dropped: CancellationToken,
 }
 
@@ -85,9 +87,10 @@ impl Import<'_> {
         let keeps = self.shared.config.volumes_dir.join(self.name);
         self.refuse(&keeps.join("data"))?;
         let comes = self.shared.config.volumes_dir.join(format!("{COMES}{}-{}", self.name, now_ns()));
-        fs::create_dir(&comes).map_err(failed("make a folder for the volume"))?;
+        fs::create_dir(&comes).map_err(failed("create a directory for the volume"))?;
         let taken = unpack(tar, &comes).map_err(failed("write the volume")).and_then(|()| self.take_place(&comes, &keeps));
-        // Now it is what was there before, or what did not come whole. If it cannot be renamed, nothing is there.
+        // The temporary directory now holds the old data or an incomplete import. If the rename
+        // fails, it no longer exists.
         let gone = self.shared.config.volumes_dir.join(format!("{GONE}{}-{}", self.name, now_ns()));
         if fs::rename(&comes, &gone).is_ok() {
             delete(vec![gone]);
@@ -95,28 +98,30 @@ impl Import<'_> {
         taken
     }
 
-    /// The launcher makes a volume under the same lock, so a container finds what was there or what came. It has been seen here by then.
+    /// Swaps the imported data in. The launcher creates volumes under the same lock, so a container
+    /// gets either the old or the new data. Any container that got that far is already in the
+    /// table.
     fn take_place(&self, comes: &Path, keeps: &Path) -> Result<(), RuntimeError> {
         let data = keeps.join("data");
         let lock = private_dir(keeps).and_then(|()| File::open(keeps)).map_err(failed("open the volume"))?;
         flock(&lock, FlockOperation::LockExclusive).map_err(failed("lock the volume"))?;
         self.refuse(&data)?;
         if self.dropped.is_cancelled() {
-            return Err(RuntimeError::Failed("nobody waits for it any more".to_owned()));
+            return Err(RuntimeError::Failed("the import was canceled".to_owned()));
         }
         let how = if data.exists() { RenameFlags::EXCHANGE } else { RenameFlags::NOREPLACE };
-        renameat_with(CWD, comes, CWD, &data, how).map_err(failed("put the data in its place"))?;
+        renameat_with(CWD, comes, CWD, &data, how).map_err(failed("move the imported data into place"))?;
         lock.sync_all().map_err(failed("write the volume"))
     }
 
-    /// What is in the way.
+    /// Fails if the volume is in use, or has data that may not be replaced.
     fn refuse(&self, data: &Path) -> Result<(), RuntimeError> {
         if let Some(user) = user(self.shared, self.name) {
-            return Err(RuntimeError::Failed(format!("{user} uses volume `{}`", self.name)));
+            return Err(RuntimeError::Failed(format!("{user} is using volume `{}`", self.name)));
         }
         let has_data = fs::read_dir(data).is_ok_and(|mut entries| entries.next().is_some());
         if has_data && !self.replace {
-            let text = format!("it has data of a volume `{}` already, in {}", self.name, data.display());
+            let text = format!("this node already has data for volume `{}` in {}", self.name, data.display());
             return Err(RuntimeError::Rejected(text));
         }
         Ok(())

@@ -1,8 +1,9 @@
-//! Labels and variables of a container that go with each of its lines, where the options `labels` and `env` name them.
+//! Selects the container labels and environment variables that are attached to each log line, as
+//! named by the `labels` and `env` log options.
 
 use cluster_types::{ContainerSpec, Logging};
 
-/// Names and values, in the order in which they are named.
+/// Returns the selected names and values, in the order of the options.
 pub(crate) fn of(logging: &Logging, container: &ContainerSpec, image_env: &[String]) -> Vec<(String, String)> {
     let named = |option: &str| logging.options.get(option).map(String::as_str).unwrap_or_default().split(',').map(str::trim);
     let variable = |name: &str| {
@@ -13,7 +14,8 @@ pub(crate) fn of(logging: &Logging, container: &ContainerSpec, image_env: &[Stri
     labels.chain(named("env").filter_map(|name| Some((name.to_owned(), variable(name)?)))).collect()
 }
 
-/// What the journal takes as the name of a field: capital letters, digits and underscores, none of these first.
+/// Converts a name to a journal field name: uppercase letters, digits and underscores, without a
+/// leading underscore.
 pub(super) fn journal_name(name: &str) -> String {
     let letter = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_uppercase() } else { '_' };
     name.chars().map(letter).collect::<String>().trim_start_matches('_').to_owned()

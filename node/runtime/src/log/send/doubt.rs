@@ -1,4 +1,5 @@
-//! What was sent but may be lost yet. A receiver that dies takes along what it had not read, and the kernel calls all of that sent.
+//! Tracks log lines that were sent but may still be lost. A receiver that crashes loses the data
+//! that it had not read, although the writes succeeded.
 
 use std::time::Duration;
 
@@ -6,33 +7,33 @@ use tokio::time::{Instant, sleep_until};
 
 use super::Place;
 
-/// How long a line that has left this host may still be lost with its receiver.
+/// How long after sending a line may still be lost in a receiver crash.
 const WHILE: Duration = Duration::from_secs(1);
 
-/// The lines behind the place that is past doubt.
+/// The lines sent since the last confirmed cursor.
 #[derive(Debug)]
 pub(super) struct Doubt {
-    /// Behind the last line that was sent.
+    /// The cursor after the last line sent.
     last: Place,
     mark: Option<Mark>,
 }
 
-/// A place that is looked at again after a while.
+/// A cursor that is checked for delivery after a delay.
 #[derive(Debug)]
 struct Mark {
     place: Place,
-    /// Bytes that were sent up to there.
+    /// The number of bytes sent up to this cursor.
     sent: u64,
     again: Instant,
 }
 
 impl Doubt {
-    /// None: all up to a place has arrived.
+    /// Starts with all lines up to `last` confirmed.
     pub(super) fn none(last: Place) -> Self {
         Self { last, mark: None }
     }
 
-    /// A line was sent, and so many bytes with it and all before.
+    /// Records a sent line. `sent` is the total number of bytes sent so far.
     pub(super) fn pass(&mut self, at_ns: u64, sent: u64) {
         self.last.pass(at_ns);
         if self.mark.is_none() {
@@ -44,7 +45,7 @@ impl Doubt {
         self.mark = Some(Mark { place: self.last, sent, again: Instant::now() + WHILE });
     }
 
-    /// Waits until it is time to look whether something arrived.
+    /// Waits until the checkpoint is due.
     pub(super) async fn look(&self) {
         match &self.mark {
             Some(mark) => sleep_until(mark.again).await,
@@ -52,7 +53,8 @@ impl Doubt {
         }
     }
 
-    /// The place that is past doubt now, if there is another, where so many bytes were sent and so many of them have left this host.
+    /// Returns the newly confirmed cursor, if any. `sent` is the total number of bytes written, of
+    /// which `left` have left this host.
     pub(super) fn settle(&mut self, sent: u64, left: u64) -> Option<Place> {
         let mark = self.mark.take()?;
         if left < mark.sent {
@@ -65,7 +67,7 @@ impl Doubt {
         Some(mark.place)
     }
 
-    /// All has arrived.
+    /// Returns the cursor after the last line, once everything has been delivered.
     pub(super) fn end(self) -> Place {
         self.last
     }

@@ -1,4 +1,4 @@
-//! The way to a receiver: a connection, or a socket that sends datagrams.
+//! The transport to a log receiver: a TCP or Unix stream, or a UDP or Unix datagram socket.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
@@ -9,14 +9,14 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket, UnixDatagram, UnixStream, lookup_host};
 use tokio::time::timeout;
 
-/// How long a receiver may take for a step.
+/// The timeout of one connect, send or close.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// How long the word that nobody takes a datagram may be under way.
+/// How long to wait for the ICMP error that reports an undeliverable datagram.
 const REFUSAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Line {
     way: Way,
-    /// Bytes that were given to the kernel.
+    /// The number of bytes written to the socket.
     pub(super) sent: u64,
 }
 
@@ -32,7 +32,7 @@ impl Line {
         Ok(Self { way: within(Way::connect(receiver)).await?, sent: 0 })
     }
 
-    /// Whether messages follow each other without an end of their own.
+    /// Returns whether this is a byte stream, in which messages need framing.
     pub(super) fn is_stream(&self) -> bool {
         matches!(self.way, Way::Tcp(_) | Way::Unix(_))
     }
@@ -48,23 +48,23 @@ impl Line {
         Ok(())
     }
 
-    /// How many bytes have left this host, or were read by a receiver on it.
+    /// Returns the number of bytes that have left this host or were read by a local receiver.
     pub(super) fn left(&self) -> io::Result<u64> {
         Ok(self.sent.saturating_sub(waiting(self.way.as_fd())?))
     }
 
-    /// Waits until the receiver is gone. What it says is not for us.
+    /// Waits until the receiver disconnects or fails. Any data that it sends is discarded.
     pub(super) async fn broken(&mut self) -> io::Error {
         match &mut self.way {
             Way::Tcp(stream) => ended(stream).await,
             Way::Unix(stream) => ended(stream).await,
             Way::Udp(socket) => refused(socket).await,
-            // The kernel says at once when nobody takes one.
+            // Sending on a Unix datagram socket fails immediately if there is no receiver.
             Way::Datagram(_) => std::future::pending().await,
         }
     }
 
-    /// Waits until the receiver has all.
+    /// Closes the connection and waits for the receiver to consume the remaining data.
     pub(super) async fn finish(mut self) -> io::Result<()> {
         match &mut self.way {
             Way::Tcp(stream) => stream.shutdown().await?,
@@ -74,7 +74,7 @@ impl Line {
         let limit = if self.is_stream() { PATIENCE } else { REFUSAL };
         match timeout(limit, self.broken()).await {
             Ok(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(error),
-            // Some never close a connection first.
+            // Some receivers never close the connection first.
             Ok(_) | Err(_) => Ok(()),
         }
     }
@@ -88,13 +88,13 @@ impl Way {
             Transport::Datagram => {
                 let socket = UnixDatagram::unbound()?;
                 match socket.connect(place) {
-                    // Some syslog servers have a socket that takes connections.
+                    // Some syslog servers listen on a stream socket.
                     Err(error) if error.raw_os_error() == Some(libc::EPROTOTYPE) => Self::Unix(UnixStream::connect(place).await?),
                     connected => connected.map(|()| Self::Datagram(socket))?,
                 }
             }
             Transport::Udp => {
-                let there = lookup_host(place).await?.next().ok_or_else(|| io::Error::other(format!("{place} has no address")))?;
+                let there = lookup_host(place).await?.next().ok_or_else(|| io::Error::other(format!("{place} does not resolve to an address")))?;
                 let socket = UdpSocket::bind(if there.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).await?;
                 socket.connect(there).await?;
                 Self::Udp(socket)
@@ -114,11 +114,11 @@ impl AsFd for Way {
     }
 }
 
-/// Bytes that a socket holds until the other side has them.
+/// Returns the number of bytes in a socket's send queue.
 fn waiting(socket: BorrowedFd<'_>) -> io::Result<u64> {
     let mut bytes: libc::c_int = 0;
-    // SAFETY: the socket is open, and the kernel answers this request with an `int`.
-    #[expect(unsafe_code, reason = "rustix has no function for it")]
+    // SAFETY: the socket is open, and `TIOCOUTQ` writes an `int`.
+    #[expect(unsafe_code, reason = "rustix has no wrapper for TIOCOUTQ")]
     let answer = unsafe { libc::ioctl(socket.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
     if answer == 0 { Ok(u64::try_from(bytes).unwrap_or(0)) } else { Err(io::Error::last_os_error()) }
 }
@@ -144,5 +144,5 @@ async fn refused(socket: &UdpSocket) -> io::Error {
 }
 
 async fn within<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    timeout(PATIENCE, step).await.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "the receiver does not answer in time")))
+    timeout(PATIENCE, step).await.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for the receiver")))
 }

@@ -1,4 +1,4 @@
-//! A receiver that comes late, goes away and comes back.
+//! Tests log forwarding to receivers that start late, disconnect and return.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -23,7 +23,7 @@ fn sending(dir: &Path, address: &str) -> Sending {
     }
 }
 
-/// The next lines that come, without what is in front of them.
+/// Accepts a connection and returns its next `count` lines without their syslog headers.
 async fn hear(server: &TcpListener, count: usize) -> Vec<String> {
     let (connection, _) = timeout(Duration::from_secs(30), server.accept()).await.unwrap().unwrap();
     hear_from(connection, count).await
@@ -51,7 +51,7 @@ async fn a_receiver_that_was_away_gets_what_it_missed() {
     log.push(true, b"three\n", 6);
     let server = TcpListener::bind(&place).await.unwrap();
     assert_eq!(hear(&server, 3).await, ["one", "two", "three"]);
-    // The next agent goes on behind what was sent: also where several lines have one time.
+    // A restarted agent resumes after the cursor, even if several lines have the same timestamp.
     first.abort();
     record::save(&dir.path().join("sent.json"), &Place { at_ns: 5, lines: 1 }, false).unwrap();
     std::fs::write(dir.path().join("exit.json"), "{}").unwrap();
@@ -67,7 +67,7 @@ async fn what_a_receiver_took_along_is_sent_again() {
     log.push(false, b"one\n", 5);
     let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let sending = tokio::spawn(sending(dir.path(), &format!("tcp://{}", server.local_addr().unwrap())).run());
-    // The connection ends with this: the kernel takes the next line all the same.
+    // This closes the connection, but the kernel still accepts the next write.
     assert_eq!(hear(&server, 1).await, ["one"]);
     log.push(false, b"two\n", 6);
     sleep(Duration::from_millis(100)).await;

@@ -1,4 +1,4 @@
-//! How a line is written for each kind of receiver. Pure.
+//! Encodes log lines for syslog, journald, GELF and Fluentd. This module performs no I/O.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
@@ -11,40 +11,41 @@ use serde_json::json;
 use super::attributes::journal_name;
 use crate::LogLine;
 
-/// Most bytes of a message in a datagram for Graylog, and of a part where it needs several: none is cut on its way, and Graylog's own library for
-/// receivers reads no more at once.
+/// The maximum payload of a GELF datagram. This size avoids IP fragmentation, and Graylog's
+/// receiver library reads no more at once.
 const GELF_PART: usize = 1_400;
-/// Most bytes of a message for syslog: rsyslog cuts longer ones off, or takes the rest for another message.
+/// The maximum size of a syslog message. rsyslog truncates longer ones or treats the rest as
+/// another message.
 const SYSLOG_PART: usize = 8_000;
-/// What a part for Graylog begins with.
+/// The magic bytes that start a GELF chunk.
 const GELF_MAGIC: [u8; 2] = [0x1e, 0x0f];
-/// `daemon`: what is usual for containers.
+/// The `daemon` facility, the usual default for containers.
 const FACILITY: usize = 3;
 
-/// What receivers are told of a container.
+/// The container metadata that is sent to log receivers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Source {
-    /// `web.3`.
+    /// The container name, such as `web.3`.
     pub(crate) name: String,
-    /// The task's id.
+    /// The task ID.
     pub(crate) id: String,
-    /// As the spec names it.
+    /// The image reference from the spec.
     pub(crate) image: String,
-    /// Its id.
+    /// The image ID.
     pub(crate) image_id: String,
-    /// Its host's name.
+    /// The host's name.
     pub(crate) host: String,
-    /// Its labels and variables that go along.
+    /// The selected labels and environment variables.
     pub(crate) attributes: Vec<(String, String)>,
 }
 
 impl Source {
-    /// The beginning of its id, as people see it.
+    /// Returns the short form of the ID.
     fn short(&self) -> String {
         self.id.chars().take(12).collect()
     }
 
-    /// What its lines are marked with: its name, unless an option says more.
+    /// Returns the log tag: the expanded `tag` option, or the container name by default.
     fn tag(&self, logging: &Logging) -> String {
         let values = [&self.name, &self.short(), &self.id, &self.image, &self.image_id];
         let given = logging.options.get("tag").filter(|tag| !tag.is_empty()).cloned().unwrap_or_else(|| self.name.clone());
@@ -52,22 +53,22 @@ impl Source {
     }
 }
 
-/// Where a record of the log belongs in a line that was too long for one.
+/// The position of a record within a line that was split across several records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Piece {
-    /// The time of its first.
+    /// The timestamp of the line's first record.
     begun_ns: u64,
-    /// From 1.
+    /// The 1-based index of this record.
     ordinal: u64,
     is_last: bool,
 }
 
-/// The long lines that are on their way, of stdout and of stderr.
+/// Tracks the current split line of stdout and of stderr.
 #[derive(Debug, Default)]
 pub(super) struct Pieces([Option<Piece>; 2]);
 
 impl Pieces {
-    /// What the next record is a piece of, if its line has several.
+    /// Returns the position of the next record, or `None` if it is a complete line.
     pub(super) fn next(&mut self, line: &LogLine) -> Option<Piece> {
         let before = &mut self.0[usize::from(line.stderr)];
         let (begun_ns, ordinal) = match before.take() {
@@ -82,14 +83,15 @@ impl Pieces {
 }
 
 impl Piece {
-    /// Docker's words for it.
+    /// Returns the partial-message fields, named as in Docker.
     fn fields(self, source: &Source) -> [(&'static str, String); 3] {
         let id = format!("{}-{}", source.id, self.begun_ns);
         [("partial_id", id), ("partial_ordinal", self.ordinal.to_string()), ("partial_last", self.is_last.to_string())]
     }
 }
 
-/// A line as its receiver takes it: in one message, or in several that belong together. In a stream each needs an end.
+/// Encodes a line as one or more messages for the log driver. With `is_stream`, the messages are
+/// framed.
 pub(super) fn messages(logging: &Logging, source: &Source, (line, piece): (&LogLine, Option<Piece>), is_stream: bool) -> Vec<Vec<u8>> {
     let tag = source.tag(logging);
     match logging.driver {
@@ -101,7 +103,7 @@ pub(super) fn messages(logging: &Logging, source: &Source, (line, piece): (&LogL
     }
 }
 
-/// Errors are what comes from stderr, as in docker.
+/// Returns the syslog severity. As in Docker, stderr is `err` and stdout is `info`.
 fn severity(line: &LogLine) -> usize {
     if line.stderr { 3 } else { 6 }
 }
@@ -115,7 +117,7 @@ fn syslog(logging: &Logging, source: &Source, tag: &str, line: &LogLine, is_stre
     let facility = logging.options.get("syslog-facility").and_then(named).unwrap_or(FACILITY);
     let priority = facility * 8 + severity(line);
     let local = || time(line).to_zoned(TimeZone::system()).strftime("%b %e %H:%M:%S").to_string();
-    // Neither a name nor a tag may have spaces there.
+    // RFC 5424 header fields cannot contain spaces.
     let word = |text: &str| text.replace(char::is_whitespace, "_");
     let head = match logging.options.get("syslog-format").map(String::as_str).unwrap_or_default() {
         "rfc5424" => format!("<{priority}>1 {:.0} {} {} - - - ", time(line), source.host, word(tag)),
@@ -126,23 +128,25 @@ fn syslog(logging: &Logging, source: &Source, tag: &str, line: &LogLine, is_stre
     if !is_stream {
         return parts(&line.text, SYSLOG_PART.saturating_sub(head.len())).map(|part| [head.as_bytes(), part].concat()).collect();
     }
-    // To some servers a zero byte is the end of a message: what follows would pass for another, of whatever origin it says.
+    // Escape NUL bytes. Some servers treat them as a message delimiter, which would let a container
+    // forge messages from other sources.
     let text = line.text.split(|byte| *byte == 0).collect::<Vec<_>>().join(b"#000".as_slice());
     parts(&text, SYSLOG_PART.saturating_sub(head.len())).map(|part| [head.as_bytes(), part, b"\n"].concat()).collect()
 }
 
-/// At least one, also of nothing.
+/// Splits text into chunks of at most `most` bytes. Empty text gives one empty chunk.
 fn parts(text: &[u8], most: usize) -> impl Iterator<Item = &[u8]> {
     let most = most.max(1);
     (0..text.len().div_ceil(most).max(1)).map(move |number| &text[number * most..text.len().min((number + 1) * most)])
 }
 
-/// The journal's own form: a field a line. A line of a log has no line end in it.
+/// Encodes a line in the journal's native protocol, with one field per line. A log line never
+/// contains a newline.
 fn journal(source: &Source, tag: &str, line: &LogLine, piece: Option<Piece>) -> Vec<u8> {
     let fields = [
         ("PRIORITY", severity(line).to_string()),
         ("SYSLOG_IDENTIFIER", tag.to_owned()),
-        // The journal's own time is when it came there.
+        // The journal's own timestamp is the time of receipt.
         ("SYSLOG_TIMESTAMP", time(line).to_string()),
         ("CONTAINER_TAG", tag.to_owned()),
         ("CONTAINER_NAME", source.name.clone()),
@@ -166,7 +170,7 @@ fn journal(source: &Source, tag: &str, line: &LogLine, piece: Option<Piece>) -> 
     message
 }
 
-/// A field whose value may have several lines: its length goes before it.
+/// Appends a length-prefixed field, whose value may contain newlines.
 fn put_field(message: &mut Vec<u8>, name: &str, value: &[u8]) {
     message.extend_from_slice(name.as_bytes());
     message.push(b'\n');
@@ -176,7 +180,7 @@ fn put_field(message: &mut Vec<u8>, name: &str, value: &[u8]) {
 }
 
 fn gelf(source: &Source, tag: &str, line: &LogLine, is_stream: bool) -> Vec<Vec<u8>> {
-    // Graylog takes no empty message, and complains of each.
+    // Graylog rejects empty messages and logs an error for each.
     if line.text.trim_ascii().is_empty() {
         return Vec::new();
     }
@@ -184,7 +188,7 @@ fn gelf(source: &Source, tag: &str, line: &LogLine, is_stream: bool) -> Vec<Vec<
         "version": "1.1",
         "host": source.host,
         "short_message": String::from_utf8_lossy(&line.text),
-        // Seconds, with the milliseconds behind the point.
+        // Seconds, with millisecond precision.
         "timestamp": serde_json::Number::from_f64((line.at_ns / 1_000_000) as f64 / 1_000.0),
         "level": severity(line),
         "_container_name": source.name,
@@ -205,7 +209,8 @@ fn gelf(source: &Source, tag: &str, line: &LogLine, is_stream: bool) -> Vec<Vec<
         return vec![message];
     }
     let count = message.len().div_ceil(GELF_PART);
-    // The parts of a message find each other by eight bytes. Its time is not enough: lines that are written at once share it.
+    // An 8-byte ID links the chunks of a message. The timestamp alone is not unique, because lines
+    // from one write share it.
     let mut id = DefaultHasher::new();
     (&source.id, line.at_ns, &message).hash(&mut id);
     let id = id.finish().to_be_bytes();
@@ -216,7 +221,7 @@ fn gelf(source: &Source, tag: &str, line: &LogLine, is_stream: bool) -> Vec<Vec<
     message.chunks(GELF_PART).enumerate().map(part).collect()
 }
 
-/// The forward protocol: `[tag, time, record]` in MessagePack.
+/// Encodes a line in the Fluentd forward protocol: `[tag, time, record]` in MessagePack.
 fn fluentd(source: &Source, tag: &str, line: &LogLine, piece: Option<Piece>) -> Vec<u8> {
     let stream = if line.stderr { "stderr" } else { "stdout" };
     let long = piece.map(|piece| piece.fields(source));
@@ -245,7 +250,7 @@ fn fluentd(source: &Source, tag: &str, line: &LogLine, piece: Option<Piece>) -> 
     message
 }
 
-/// A text of MessagePack with a length of four bytes.
+/// Appends a MessagePack `str 32`.
 fn put_text(message: &mut Vec<u8>, text: &[u8]) {
     message.push(0xdb);
     message.extend_from_slice(&u32::try_from(text.len()).unwrap_or(u32::MAX).to_be_bytes());
@@ -321,7 +326,7 @@ mod tests {
             text.contains("\nSYSLOG_TIMESTAMP=2023-11-14T22:13:20.123456789Z\n") && text.contains("\nCONTAINER_ID=abcdefghijkl\n"),
             "{text}"
         );
-        // A value of several lines adds no fields.
+        // A multi-line value cannot inject fields.
         assert!(text.contains("\nCOM_TEAM\n\u{b}\0\0\0\0\0\0\0a\nMESSAGE=b\n"), "{text:?}");
         assert!(text.starts_with("PRIORITY=3\nSYSLOG_IDENTIFIER=web.1\n") && text.ends_with("\nMESSAGE=it broke\n"), "{text}");
     }
@@ -338,7 +343,7 @@ mod tests {
             parts.iter().map(|part| (part[10], part[11])).collect::<Vec<_>>(),
             (0..12).map(|number| (number, 12)).collect::<Vec<_>>()
         );
-        // Lines of one moment are not taken for each other.
+        // Lines with the same timestamp get different message IDs.
         assert_ne!(all(&gelf, &[b'y'; 16_000], false)[0][2..10], parts[0][2..10]);
         assert!(all(&gelf, b" \t", false).is_empty());
         let whole: Vec<u8> = parts.iter().flat_map(|part| &part[12..]).copied().collect();

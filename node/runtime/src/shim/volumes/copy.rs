@@ -1,5 +1,6 @@
-//! Copies a folder of an image with owners, modes, times and extended attributes. Nothing runs there yet and nobody else sees the copy, so neither
-//! changes meanwhile; links are copied as links, never followed.
+//! Copies a directory of an image, preserving owners, modes, times and extended attributes.
+//! Symlinks are copied and never followed. Neither side changes during the copy, because the
+//! container has not started and the destination is private.
 
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -10,7 +11,7 @@ use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, chmod, mkno
 
 use crate::archive::attributes;
 
-/// What is in a folder, and what the folder itself is.
+/// Copies a directory's contents and its own metadata.
 pub(crate) fn contents(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         let entry = entry?;
@@ -34,17 +35,18 @@ fn one(from: &Path, to: &Path, what: &Metadata) -> io::Result<()> {
     } else if kind.is_file() {
         fs::copy(from, to)?;
     } else {
-        // Sockets mean nothing without who listens, and devices are given by name.
+        // Skip sockets, which are useless without a listener, and devices, which must be granted
+        // explicitly.
         return Ok(());
     }
     keep(from, to, what)
 }
 
-/// The owner first: a change of it takes setuid and capabilities away.
+/// Copies metadata. The owner is set first, because `chown` clears setuid bits and capabilities.
 fn keep(from: &Path, path: &Path, what: &Metadata) -> io::Result<()> {
     lchown(path, Some(what.uid()), Some(what.gid()))?;
     chmod(path, Mode::from_raw_mode(what.mode() & 0o7777))?;
-    // To open a pipe may take for ever.
+    // Opening a FIFO could block forever.
     if !what.file_type().is_fifo() {
         attributes::write(File::open(path)?, &attributes::read(File::open(from)?)?)?;
     }

@@ -1,4 +1,5 @@
-//! Docker's options of the driver `local`: `type`, `device` and `o`, as `mount` takes them.
+//! Mounts volumes that use the options of Docker's `local` driver: `type`, `device` and `o`, with
+//! the same meaning as for `mount`.
 
 use std::ffi::CString;
 use std::fs::File;
@@ -16,10 +17,10 @@ use rustix::pipe::{PipeFlags, pipe_with};
 
 use crate::shim::fork;
 
-/// How long a server may take to answer.
+/// The timeout for mounting a network file system.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// What the kernel takes as flags. All other options are texts for the file system.
+/// The options that map to mount flags. All others are passed to the file system as text.
 const FLAGS: [(&str, MountFlags); 12] = [
     ("ro", MountFlags::RDONLY),
     ("noexec", MountFlags::NOEXEC),
@@ -34,10 +35,10 @@ const FLAGS: [(&str, MountFlags); 12] = [
     ("silent", MountFlags::SILENT),
     ("lazytime", MountFlags::LAZYTIME),
 ];
-/// What is so anyway, or is said by the type.
+/// Options that are the default or are implied by the type.
 const PLAIN: [&str; 9] = ["rw", "exec", "suid", "dev", "atime", "async", "defaults", "bind", "rbind"];
 
-/// Mounts what the options say.
+/// Mounts the volume that the options describe.
 pub(super) fn mount(options: &VolumeOptions, at: &Path) -> io::Result<()> {
     let option = |key: &str| options.get(key).map_or("", String::as_str);
     let (kind, device) = (option("type"), option("device"));
@@ -63,8 +64,8 @@ pub(super) fn mount(options: &VolumeOptions, at: &Path) -> io::Result<()> {
     mounted.map_err(|error| io::Error::new(error.kind(), format!("cannot mount {device} as {kind}: {error}")))
 }
 
-/// Does a step in a process of its own, which shares the mounts, and ends that when it takes too long: the kernel may wait for a server for as long
-/// as it is away, and only a signal that kills ends that.
+/// Runs `step` in a child process in the same mount namespace, and kills it after `limit`. The
+/// kernel can wait for an unreachable server indefinitely, and only a fatal signal interrupts that.
 fn within(limit: Duration, step: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
     let (answer, theirs) = pipe_with(PipeFlags::CLOEXEC)?;
     let child = fork::child(move || {
@@ -74,7 +75,7 @@ fn within(limit: Duration, step: impl FnOnce() -> io::Result<()>) -> io::Result<
     let limit = PollTimeout::try_from(limit).unwrap_or(PollTimeout::MAX);
     if poll(&mut [PollFd::new(answer.as_fd(), PollFlags::POLLIN)], limit)? == 0 {
         kill(child, Signal::SIGKILL)?;
-        return Err(io::Error::new(io::ErrorKind::TimedOut, "its server does not answer"));
+        return Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for the server"));
     }
     match code(answer)? {
         0 => Ok(()),
@@ -99,7 +100,7 @@ fn parse(options: &str) -> (MountFlags, Vec<String>) {
     (flags, texts)
 }
 
-/// Of file systems that are on the network.
+/// Returns the server port of a network file system type.
 fn port(kind: &str) -> Option<u16> {
     match kind {
         "nfs" | "nfs4" => Some(2049),
@@ -108,18 +109,19 @@ fn port(kind: &str) -> Option<u16> {
     }
 }
 
-/// The kernel wants the server as an address: that of `addr`, or of the device.
+/// Sets `addr` to the server's IP address, which the kernel requires. The hostname comes from
+/// `addr` or else the device.
 fn locate(device: &str, port: u16, texts: &mut Vec<String>) -> io::Result<()> {
     let given = texts.iter().position(|text| text.starts_with("addr=")).map(|place| texts.remove(place));
     let host = given.as_ref().and_then(|text| text.strip_prefix("addr=")).unwrap_or_else(|| host(device));
-    let unknown = |reason: String| io::Error::other(format!("its server `{host}` is not found{reason}"));
+    let unknown = |reason: String| io::Error::other(format!("cannot resolve the server `{host}`{reason}"));
     let mut found = (host, port).to_socket_addrs().map_err(|error| unknown(format!(": {error}")))?;
     let address = found.next().ok_or_else(|| unknown(String::new()))?;
     texts.push(format!("addr={}", address.ip()));
     Ok(())
 }
 
-/// `nas` of `nas:/export` and of `//nas/share`.
+/// Extracts the server from a device: `nas` from `nas:/export` or `//nas/share`.
 fn host(device: &str) -> &str {
     match device.strip_prefix("//") {
         Some(share) => share.split('/').next().unwrap_or_default(),

@@ -1,4 +1,5 @@
-//! Files of other layers than the container's own, in place of a volume. The layers stay as they are.
+//! Mounts files from layers other than the container's image in place of a volume. The layers are
+//! not modified.
 
 use std::fs::File;
 use std::io;
@@ -12,7 +13,8 @@ use crate::overlay::{Overlay, Upper};
 use crate::record::{Folder, Tree, private_dir};
 use crate::shim::root;
 
-/// Shows what a tree has at its source. What is written is kept beside the container's own, and goes with it.
+/// Mounts the subtree at `at`. Writes go to a separate upper directory, which is removed with the
+/// container.
 pub(super) fn mount(folder: &Folder, tree: &Tree, place: usize, at: &Path) -> io::Result<()> {
     let (keeps, whole) = (folder.own_volumes().join(place.to_string()), folder.stage().join("trees").join(place.to_string()));
     let (upper, work) = (keeps.join("upper"), keeps.join("work"));
