@@ -1,4 +1,5 @@
-//! One build: its stages side by side, each as soon as those are there that it takes something from.
+//! Runs one build. Stages run concurrently, each as soon as the stages that it depends on have
+//! finished.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,19 +16,19 @@ use crate::run::Runner;
 use crate::stage::Stage;
 use crate::{BuildError, Builder, Order};
 
-/// What the stages of a build share.
+/// The state that the stages of a build share.
 pub(crate) struct Build<'a> {
     pub(crate) builder: &'a Builder,
     pub(crate) order: &'a Order,
     pub(crate) recipe: Recipe,
     pub(crate) workshop: Arc<TempDir>,
     pub(crate) teller: Teller,
-    /// No file of a new layer is younger, in seconds.
+    /// `SOURCE_DATE_EPOCH`, in seconds. File times in new layers are clamped to it.
     pub(crate) latest: Option<i64>,
     runner: OnceCell<Runner>,
-    /// Whose turn it is when commands share a limit.
+    /// Serializes commands when they share resource limits.
     turn: Mutex<()>,
-    /// The stages that are needed, when they are done.
+    /// The required stages by index. Each channel receives its stage when it is complete.
     stages: BTreeMap<usize, watch::Sender<Option<Stage>>>,
 }
 
@@ -72,7 +73,7 @@ pub(crate) async fn build(builder: &Builder, order: &Order, say: mpsc::Sender<Ev
 }
 
 impl Build<'_> {
-    /// Makes the stages that are needed; the last one.
+    /// Builds the required stages and returns the last one.
     async fn all(&self, needed: &[(usize, Base)]) -> Result<Stage, BuildError> {
         let stages = try_join_all(needed.iter().map(|(place, base)| self.one(*place, base))).await?;
         stages.into_iter().last().ok_or(BuildError::Nothing)
@@ -86,13 +87,13 @@ impl Build<'_> {
         Ok(made)
     }
 
-    /// Waits for a stage. One that fails ends the build, and with it everybody who waits.
+    /// Waits for a stage. If it fails, the whole build is canceled, including all waiters.
     pub(crate) async fn stage(&self, place: usize) -> Option<Stage> {
         let mut done = self.stages.get(&place)?.subscribe();
         done.wait_for(Option::is_some).await.ok()?.clone()
     }
 
-    /// What runs commands: it takes a process, which a build without commands does without.
+    /// Returns the command runner. It is created on first use, because it needs an extra process.
     pub(crate) async fn runner(&self) -> Result<&Runner, String> {
         self.runner
             .get_or_try_init(|| Runner::open(self.builder, &self.workshop, self.order.limits))
@@ -100,7 +101,7 @@ impl Build<'_> {
             .map_err(|error| error.to_string())
     }
 
-    /// Waits for the command that has the limits of the build.
+    /// If the build has resource limits, waits until no other command is running.
     pub(crate) async fn turn(&self) -> Option<MutexGuard<'_, ()>> {
         if self.order.limits == Limits::default() { None } else { Some(self.turn.lock().await) }
     }

@@ -1,5 +1,5 @@
-//! Folders that outlive a build (`RUN --mount=type=cache`): those who name one alike share it, whatever they build. They begin empty, or with files of
-//! somewhere else.
+//! Cache mounts (`RUN --mount=type=cache`): directories that persist across builds. All builds that
+//! use the same ID share one. A new cache is empty or is populated from another source.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -19,24 +19,25 @@ use tokio::sync::RwLock;
 
 use crate::{BuildError, Builder};
 
-/// How long all are counted together.
+/// The time limit for measuring all caches.
 const COUNTING: Duration = Duration::from_secs(5);
 
-/// Who uses which folder now. Only one process has the images of a host.
+/// The lock of each cache directory. In-process locks suffice because only one process uses a
+/// host's image store.
 static USERS: Mutex<BTreeMap<PathBuf, Arc<RwLock<()>>>> = Mutex::new(BTreeMap::new());
 
-/// Where they are.
+/// The directory that holds all cache mounts.
 #[derive(Debug, Clone)]
 pub(crate) struct Caches(pub(crate) PathBuf);
 
-/// A folder, for as long as it is used.
+/// Keeps a cache directory locked while it is in use.
 pub(crate) struct Borrowed {
     folder: PathBuf,
     _turn: Box<dyn Any + Send + Sync>,
 }
 
 impl Caches {
-    /// Waits for a folder as long as others use it alone.
+    /// Locks a cache directory according to its sharing mode, waiting if necessary.
     pub(crate) async fn borrow(&self, id: &str, sharing: Sharing) -> Borrowed {
         let name: String = Sha256::digest(id).iter().map(|byte| format!("{byte:02x}")).collect();
         let mut folder = self.0.join(&name);
@@ -59,10 +60,10 @@ impl Caches {
 }
 
 impl Builder {
-    /// The folders that commands of builds have kept, with what they are called.
+    /// Returns the cache mounts with their IDs and sizes.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on an I/O error.
     pub async fn cache_mounts(&self) -> Result<Holdings, BuildError> {
         let folders = self.images.cache_mounts();
         let count = move || {
@@ -77,10 +78,10 @@ impl Builder {
         aside(count).await
     }
 
-    /// Deletes those that no build uses now. Bytes that are free with that.
+    /// Deletes the cache mounts that are not in use and returns the number of bytes freed.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on an I/O error.
     pub async fn clear_cache_mounts(&self) -> Result<u64, BuildError> {
         let folders = self.images.cache_mounts();
         let clear = move || {
@@ -107,7 +108,7 @@ fn all(folders: &Path) -> io::Result<Vec<PathBuf>> {
 
 async fn aside<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T, BuildError> {
     let done = tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)));
-    done.map_err(|error| RuntimeError::Failed(format!("what builds have kept cannot be read or deleted: {error}")).into())
+    done.map_err(|error| RuntimeError::Failed(format!("cannot read or delete the build cache mounts: {error}")).into())
 }
 
 fn lock(folder: &Path) -> Arc<RwLock<()>> {
@@ -115,20 +116,21 @@ fn lock(folder: &Path) -> Arc<RwLock<()>> {
 }
 
 impl Borrowed {
-    /// Where its files are. A new one is filled aside and takes its name when it is whole.
+    /// Returns the cache's data directory. A new one is populated under a temporary name and then
+    /// renamed.
     pub(crate) fn data(&self, id: &str, owned: Owned, fill: impl FnOnce(&Path) -> Result<(), String>) -> Result<PathBuf, String> {
-        let failed = |error: io::Error| format!("the cache {id} cannot be used: {error}");
+        let failed = |error: io::Error| format!("cannot use the cache {id}: {error}");
         let data = self.folder.join("data");
         fs::create_dir_all(&self.folder).map_err(failed)?;
         if !data.is_dir() {
-            // Which it is, for those who clean up.
+            // Record the ID for disk usage reports.
             fs::write(self.folder.join("id"), id).map_err(failed)?;
             let next = tempfile::tempdir_in(&self.folder).map_err(failed)?;
             fill(next.path())?;
             std::os::unix::fs::chown(next.path(), Some(owned.uid), Some(owned.gid)).map_err(failed)?;
             chmod(next.path(), Mode::from_raw_mode(owned.mode)).map_err(|error| failed(error.into()))?;
             match renameat_with(CWD, next.path(), CWD, &data, RenameFlags::NOREPLACE) {
-                // Another build was as fast.
+                // Another build created it first.
                 Err(Errno::EXIST) => {}
                 Err(error) => return Err(failed(error.into())),
                 Ok(()) => drop(next.keep()),

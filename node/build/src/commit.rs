@@ -1,5 +1,5 @@
-//! Makes an image of a container that runs: what it has written is one more layer on those of its image. What is in its mounts is not in it, nor is
-//! what was only there for them.
+//! Creates an image from a container (`docker commit`) by adding its writable layer to its image's
+//! layers. Mounted data and the mount points created for it are excluded.
 
 use cluster_dockerfile::{Settings, change};
 use cluster_image::{Built, HistoryEntry, Image};
@@ -10,26 +10,26 @@ use cluster_types::{ContainerSpec, TaskId};
 use crate::stubs::Stubs;
 use crate::{BuildError, Builder, copy};
 
-/// What is to be made of a container.
+/// A request to create an image from a container.
 #[derive(Debug, Clone, Default)]
 pub struct Commit {
-    /// Names for the image, in full.
+    /// The fully qualified names for the image.
     pub names: Vec<String>,
-    /// Who made it.
+    /// The image's author.
     pub author: Option<String>,
-    /// What he says of it.
+    /// The commit message.
     pub message: Option<String>,
-    /// Instructions that change what the image says of itself.
+    /// Dockerfile instructions to apply to the image configuration.
     pub changes: Vec<String>,
-    /// The container is not held while its files are read.
+    /// Whether to keep the container running while its files are read, instead of pausing it.
     pub goes_on: bool,
 }
 
 impl Builder {
-    /// Makes it.
+    /// Creates an image from a container.
     ///
     /// # Errors
-    /// When the container does not run, a change cannot be, or the disk fails.
+    /// Fails if a task's container is not running, a change is invalid, or an I/O error occurs.
     pub async fn commit(&self, runtime: &EmbeddedRuntime, task: TaskId, order: Commit) -> Result<Image, BuildError> {
         let record = runtime.record(task)?;
         let _hold = self.images.hold(&record.image_id)?;
@@ -49,7 +49,7 @@ impl Builder {
             drop(frozen);
             copied.and_then(|()| stubs.clear(&into)).map_err(|error| error.to_string())
         };
-        let failed = |reason: String| RuntimeError::Failed(format!("what the container has written cannot be read: {reason}"));
+        let failed = |reason: String| RuntimeError::Failed(format!("cannot read the container's writable layer: {reason}"));
         tokio::task::spawn_blocking(copied).await.map_err(|error| failed(error.to_string()))?.map_err(failed)?;
 
         let created = jiff::Timestamp::now().to_string();
@@ -67,7 +67,8 @@ impl Builder {
     }
 }
 
-/// What the image of a container says of itself: what its own image does, and what was asked of this container.
+/// Returns the new image's configuration: that of the original image with the container's
+/// overrides.
 fn settings(image: Settings, record: &Record) -> Settings {
     let ContainerSpec { command, args, env, dir, user, labels, stop_signal, .. } = record.config.spec.container.clone();
     let name = |pair: &String| pair.split('=').next().map(str::to_owned);
@@ -83,7 +84,8 @@ fn settings(image: Settings, record: &Record) -> Settings {
         stop_signal: stop_signal.or(image.stop_signal),
         exposed_ports: image.exposed_ports.into_iter().chain(ports).collect(),
         labels: image.labels.into_iter().chain(labels).collect(),
-        // These were for the images that are made from that one, and it is one.
+        // ONBUILD triggers apply only to direct children of the original image, so they are not
+        // inherited.
         on_build: Vec::new(),
         ..image
     }

@@ -1,5 +1,6 @@
-//! The files that a Dockerfile may copy, where they lie: on top of the user's folder goes a layer that hides what `.dockerignore` leaves out, so nothing is
-//! sent or copied before a step asks for it. Called by the daemon.
+//! Presents a local directory as the build context without copying it. A layer of overlay whiteouts
+//! hides the files that `.dockerignore` excludes, so nothing is transferred until a step needs it.
+//! Used by the daemon.
 
 use std::collections::BTreeSet;
 use std::fs::{self, Metadata};
@@ -11,10 +12,11 @@ use cluster_dockerfile::Ignored;
 use cluster_runtime::overlay;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, mknodat, utimensat};
 
-/// The folders that show what is not ignored, lowest first. `into` is an empty one, which gets the layer.
+/// Returns the layers, lowest first, that show `folder` without its ignored files. The whiteout
+/// layer is written to the empty directory `into`.
 ///
 /// # Errors
-/// When the folder cannot be read, or the kernel cannot stack such a one.
+/// Fails if the directory cannot be read or cannot be used as an overlay layer.
 pub fn view(folder: &Path, ignored: &str, into: &Path) -> io::Result<Vec<PathBuf>> {
     let mut hidden = Vec::new();
     if !ignored.trim().is_empty() {
@@ -29,7 +31,7 @@ pub fn view(folder: &Path, ignored: &str, into: &Path) -> io::Result<Vec<PathBuf
     Ok(layers)
 }
 
-/// Finds what is left out. Tells whether anything is seen of the folder.
+/// Collects the ignored paths in a directory. Returns whether anything in it remains visible.
 fn hide(folder: &Path, path: &Path, ignored: &Ignored, hidden: &mut Vec<PathBuf>) -> io::Result<bool> {
     let mut is_seen = false;
     for entry in fs::read_dir(folder.join(path))? {
@@ -48,7 +50,7 @@ fn hide(folder: &Path, path: &Path, ignored: &Ignored, hidden: &mut Vec<PathBuf>
     Ok(is_seen)
 }
 
-/// Writes the layer. Its folders are like those that they lie on.
+/// Writes the whiteout layer. Its directories copy the metadata of those that they overlay.
 fn write(folder: &Path, hidden: &[PathBuf], into: &Path) -> io::Result<()> {
     let above: BTreeSet<&Path> = hidden.iter().flat_map(|path| path.ancestors().skip(1)).collect();
     for path in above.iter().filter(|path| !path.as_os_str().is_empty()) {

@@ -1,6 +1,7 @@
-//! Brings files into a stage: from what the user sent, from another stage, or from an image.
+//! Implements `COPY` and `ADD` from the build context, another stage or an image.
 //!
-//! As docker does: a folder is its contents, links inside of it stay links, and one that is named is followed. Files of users become root's.
+//! As in Docker, copying a directory copies its contents. Symlinks inside it are preserved, but a
+//! symlink named as the source is followed. Files from the context become owned by root.
 
 mod archives;
 mod content;
@@ -30,48 +31,48 @@ use crate::files::Files;
 use crate::place::{OPAQUE, Owner, Place, hides, names, own, path_of};
 use crate::room::LAYER;
 
-/// Longest value of `security.capability`.
+/// The maximum size of a `security.capability` value.
 const CAPABILITY: usize = 64;
 
-/// How many links may lead to each other.
+/// The maximum length of a symlink chain.
 const LINKS: usize = 40;
-/// Bytes of a file that is read at once.
+/// Files below this size are copied with a single read.
 const SMALL: u64 = 64 << 10;
 
-/// Where files come from.
+/// The file tree that a copy reads from.
 pub(crate) struct From {
     place: Place,
-    /// Files of another stage keep their owners.
+    /// Whether owners are preserved, as they are for stages and images.
     keeps_owners: bool,
-    /// Its folders, which are stacked on each other, lowest first.
+    /// The layer directories, lowest first.
     pub(crate) layers: Vec<PathBuf>,
     _hold: Option<Hold>,
 }
 
 impl From {
-    /// What the user sent.
+    /// Opens the build context.
     pub(crate) fn context(layers: &[PathBuf]) -> Result<Self, String> {
-        let folder = overlay::readable(layers).map_err(|error| format!("the context cannot be read: {error}"))?;
+        let folder = overlay::readable(layers).map_err(|error| format!("cannot read the build context: {error}"))?;
         Ok(Self { place: Place::new(folder), keeps_owners: false, layers: layers.to_vec(), _hold: None })
     }
 
-    /// The files of a stage or an image.
+    /// Opens the files of a stage or an image.
     pub(crate) fn files(files: &Files) -> Result<Self, String> {
         Ok(Self { place: files.look()?, keeps_owners: true, layers: files.layers().to_vec(), _hold: None })
     }
 
-    /// The same with what was fetched beside it.
+    /// Adds the directory of downloaded files as another layer.
     pub(crate) fn with(self, fetched: PathBuf) -> Result<Self, String> {
         let layers = [self.layers, vec![fetched]].concat();
-        let files = overlay::readable(&layers).map_err(|error| format!("what was fetched cannot be read: {error}"))?;
+        let files = overlay::readable(&layers).map_err(|error| format!("cannot read the downloaded files: {error}"))?;
         Ok(Self { place: Place::new(files), layers, ..self })
     }
 
-    /// What is at a path; a link at its end is followed.
+    /// Opens a path, following a final symlink.
     pub(crate) fn open(&self, path: &str) -> Result<OwnedFd, String> {
         self.place.open(path, OFlags::PATH).map_err(|error| match error {
-            Errno::NOENT if self.keeps_owners => format!("{path} is not there"),
-            Errno::NOENT => format!("{} is not there, or .dockerignore leaves it out", path.trim_start_matches('/')),
+            Errno::NOENT if self.keeps_owners => format!("{path} does not exist"),
+            Errno::NOENT => format!("{} does not exist in the build context, or is excluded by .dockerignore", path.trim_start_matches('/')),
             error => format!("{path}: {error}"),
         })
     }
@@ -80,7 +81,7 @@ impl From {
         Self { _hold: Some(hold), ..self }
     }
 
-    /// The paths that a source means. A pattern may mean none.
+    /// Expands a source to paths. A wildcard pattern may match none.
     fn found(&self, source: &str) -> Result<Vec<String>, String> {
         let is_pattern = |part: &str| part.contains(['*', '?', '[']);
         let mut paths = vec![String::new()];
@@ -104,7 +105,7 @@ impl From {
     }
 }
 
-/// The parts of a path, without those that lead up.
+/// Splits a path into components, resolving `.` and `..` lexically.
 fn parts(path: &str) -> Vec<&str> {
     let mut parts = Vec::new();
     for part in path.split('/') {
@@ -117,7 +118,7 @@ fn parts(path: &str) -> Vec<&str> {
     parts
 }
 
-/// Does what an instruction says.
+/// Executes a `COPY` or `ADD` instruction.
 pub(crate) fn copy(copy: &Copy, from: &From, to: &Place) -> Result<(), String> {
     let flags = Flags::read(copy)?;
     let mut copier = Copier {
@@ -162,7 +163,7 @@ fn name_of(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or_default()
 }
 
-/// Fills a folder with what is in another one.
+/// Copies the contents of the directory `path` into `into`.
 pub(crate) fn fill(from: &From, path: &str, into: &Path) -> Result<(), String> {
     let failed = |error: io::Error| format!("{path}: {error}");
     let folder = from.place.open(path, OFlags::RDONLY | OFlags::DIRECTORY).map_err(|error| failed(error.into()))?;
@@ -170,13 +171,13 @@ pub(crate) fn fill(from: &From, path: &str, into: &Path) -> Result<(), String> {
     File::open(into).and_then(|into| copier.contents(folder.as_fd(), into.as_fd())).map_err(failed)
 }
 
-/// Fills a folder with what a container has written in another one, which may go on meanwhile.
+/// Copies a container's writable layer. The container may still be running.
 pub(crate) fn written(folder: &Path, into: &Path) -> io::Result<()> {
     let mut copier = Copier { keeps_owners: true, is_layer: true, ..Copier::default() };
     copier.contents(File::open(folder)?.as_fd(), File::open(into)?.as_fd())
 }
 
-/// A number alone is also the group's.
+/// Resolves a `--chown` value. A single number is both the user and the group ID.
 fn numbers(to: &Place, owner: &str) -> Result<Owner, String> {
     match owner.parse() {
         Ok(number) => Ok(Owner { uid: number, gid: number }),
@@ -184,13 +185,14 @@ fn numbers(to: &Place, owner: &str) -> Result<Owner, String> {
     }
 }
 
-/// The folder and name that a file gets. Through a link it takes the place of what that leads to.
+/// Returns the destination directory and name of a file. If the destination is a symlink, its
+/// target is replaced.
 fn target(to: &Place, target: &str, name: &str, is_one: bool, owner: Owner) -> Result<(OwnedFd, String), String> {
     if target.ends_with('/') || to.open(target, OFlags::PATH | OFlags::DIRECTORY).is_ok() {
         return Ok((to.folder(target, &owner)?, name.to_owned()));
     }
     if !is_one {
-        return Err(format!("several files cannot all become {target}: write {target}/ for a folder"));
+        return Err(format!("cannot copy multiple files to {target}: the destination must be a directory, such as {target}/"));
     }
     let mut target = target.to_owned();
     for _ in 0..LINKS {
@@ -200,27 +202,27 @@ fn target(to: &Place, target: &str, name: &str, is_one: bool, owner: Owner) -> R
         let link = link.to_string_lossy().into_owned();
         target = if link.starts_with('/') { link } else { format!("{above}/{link}") };
     }
-    Err(format!("{target}: too many links lead to each other"))
+    Err(format!("{target}: too many levels of symbolic links"))
 }
 
-/// Copies files with what they have.
+/// Copies files with their metadata.
 #[derive(Default)]
 struct Copier {
     owner: Option<Owner>,
     mode: Option<Change>,
     keeps_owners: bool,
-    /// The folder lies on top of others: what it says of them is copied too.
+    /// Whether the source is an overlay layer, whose whiteouts and opaque markers are copied too.
     is_layer: bool,
-    /// By their paths, from what was named on.
+    /// The `--exclude` patterns, relative to the source.
     excluded: Ignored,
-    /// Where it is now.
+    /// The current path, relative to the source.
     path: String,
-    /// The new file for each with several names.
+    /// The first copy of each hard-linked file, by device and inode.
     first: HashMap<(u64, u64), OwnedFd>,
 }
 
 impl Copier {
-    /// Whose a folder is that had to be made.
+    /// Returns the owner of newly created directories.
     fn new_owner(&self) -> Owner {
         self.owner.unwrap_or_default()
     }
@@ -235,12 +237,12 @@ impl Copier {
         Mode::from_raw_mode(self.mode.as_ref().map_or(mode, |change| change.apply(mode, is_folder)))
     }
 
-    /// Copies what is in a folder.
+    /// Copies the contents of a directory.
     fn contents(&mut self, from: BorrowedFd<'_>, to: BorrowedFd<'_>) -> io::Result<()> {
         for name in names(from)? {
             let failed = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", Path::new(&name).display()));
             match self.entry(from, to, &name) {
-                // A container that goes on may have removed it meanwhile.
+                // A running container may have removed the file concurrently.
                 Err(error) if self.is_layer && error.kind() == io::ErrorKind::NotFound => {}
                 copied => copied.map_err(failed)?,
             }
@@ -248,7 +250,7 @@ impl Copier {
         Ok(())
     }
 
-    /// Copies one thing, unless it is excluded.
+    /// Copies one directory entry, unless it is excluded.
     fn entry(&mut self, from: BorrowedFd<'_>, to: BorrowedFd<'_>, name: &OsStr) -> io::Result<()> {
         let length = self.path.len();
         self.path.extend((length > 0).then_some('/'));
@@ -289,11 +291,11 @@ impl Copier {
                 let source = openat(from, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
                 self.file(&source, what, to, name)
             }
-            // What is gone from the layers below.
+            // A whiteout, which marks a file as deleted from the lower layers.
             FileType::CharacterDevice if self.is_layer && what.st_rdev == 0 => {
                 Ok(mknodat(to, name, FileType::CharacterDevice, Mode::empty(), 0)?)
             }
-            // Sockets and devices mean nothing elsewhere.
+            // Sockets and devices are not copied.
             _ => Ok(()),
         }
     }
@@ -319,7 +321,7 @@ impl Copier {
         Ok(())
     }
 
-    /// A file that stands in the Dockerfile.
+    /// Writes a file from a heredoc in the Dockerfile.
     fn write(&self, content: &str, folder: BorrowedFd<'_>, name: &OsStr) -> io::Result<()> {
         clear(folder, name)?;
         let mut file = new(folder, name)?;
@@ -329,7 +331,7 @@ impl Copier {
         Ok(fchmod(&file, Mode::from_raw_mode(mode))?)
     }
 
-    /// The owner first: a change of it takes rights away.
+    /// Sets the owner and then the mode, because `chown` clears setuid bits.
     fn dress(&self, file: impl AsFd, what: &Stat) -> io::Result<()> {
         let Owner { uid, gid } = self.owner(what);
         fchown(&file, Some(rustix::fs::Uid::from_raw(uid)), Some(rustix::fs::Gid::from_raw(gid)))?;
@@ -337,8 +339,9 @@ impl Copier {
     }
 }
 
-/// Copies what a file says. For a small one the kernel's own ways take longer than to read it. Of others only what is between their holes: whoever made
-/// them may have said that they are larger than the disk.
+/// Copies a file's content. A small file is read directly, which is faster than an in-kernel copy.
+/// For larger files only the data extents are copied, because a sparse file can be larger than the
+/// disk.
 fn pour(mut from: &File, mut to: &File, what: &Stat) -> io::Result<()> {
     let size = u64::try_from(what.st_size).unwrap_or_default();
     if size < SMALL {
@@ -356,11 +359,11 @@ fn pour(mut from: &File, mut to: &File, what: &Stat) -> io::Result<()> {
 }
 
 fn check_size(size: u64) -> io::Result<()> {
-    let error = || io::Error::other(format!("it is larger than {} GiB, as much as a layer may have", LAYER >> 30));
+    let error = || io::Error::other(format!("the file is larger than the layer size limit of {} GiB", LAYER >> 30));
     (size <= LAYER).then_some(()).ok_or_else(error)
 }
 
-/// Copies what a program may do beyond its user. A change of owner has taken it away.
+/// Copies file capabilities. This must follow `chown`, which clears them.
 fn capability(from: &File, to: &File) -> io::Result<()> {
     let mut value = [0; CAPABILITY];
     match fgetxattr(from, "security.capability", &mut value[..]) {
@@ -375,11 +378,11 @@ fn new(folder: BorrowedFd<'_>, name: &OsStr) -> io::Result<File> {
     Ok(openat(folder, name, flags, Mode::RUSR | Mode::WUSR)?.into())
 }
 
-/// What has the name of a new file makes way, unless it is a folder.
+/// Removes an existing file so that it can be replaced. Fails for a directory.
 fn clear(folder: BorrowedFd<'_>, name: &OsStr) -> io::Result<()> {
     match unlinkat(folder, name, AtFlags::empty()) {
         Ok(()) | Err(Errno::NOENT) => Ok(()),
-        Err(Errno::ISDIR) => Err(io::Error::other("there is a folder of that name")),
+        Err(Errno::ISDIR) => Err(io::Error::other("a directory with that name already exists")),
         Err(error) => Err(error.into()),
     }
 }

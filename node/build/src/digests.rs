@@ -1,5 +1,5 @@
-//! Digests of a user's files that earlier steps and builds have read: not read again while the kernel says that a file did not change since. The time
-//! that it was written does not tell, as programs set it.
+//! Caches the digests of context files across steps and builds. An entry is valid while the file's
+//! ctime is unchanged. The mtime is not used, because programs can set it.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,16 +7,17 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustix::fs::Stat;
 
-/// Files that are kept in mind: some 5 MB.
+/// The capacity of the cache, about 5 MB.
 const MOST: usize = 50_000;
-/// Two changes within a tick of the kernel's clock look like one. After so many seconds there is no doubt.
+/// Two changes within one clock tick have the same ctime, so files changed more recently than this
+/// are not cached.
 const DOUBT: u64 = 1;
 
-/// See the module.
+/// A shared cache of file digests.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Digests(Arc<Mutex<HashMap<Version, Content>>>);
 
-/// A file as it was at some time.
+/// Identifies one version of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Version {
     device: u64,
@@ -25,7 +26,7 @@ struct Version {
     changed: (i64, i64),
 }
 
-/// What a file says, and what it may do when it is run.
+/// The digest of a file's content, and its file capabilities.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Content {
     pub(crate) digest: [u8; 32],
@@ -70,7 +71,7 @@ mod tests {
         let fresh = rustix::fs::stat(&path).unwrap();
         let (known, content) = (Digests::default(), Content { digest: [1; 32], capability: Vec::new() });
         known.put(&fresh, &content);
-        assert_eq!(known.get(&fresh), None, "it may change again in the same moment");
+        assert_eq!(known.get(&fresh), None, "a recently changed file may change again within the same clock tick");
         let mut old = fresh;
         old.st_ctime -= 10;
         known.put(&old, &content);

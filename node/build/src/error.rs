@@ -1,4 +1,4 @@
-//! Why an image was not built.
+//! The errors of builds and commits.
 
 use std::fmt;
 
@@ -6,56 +6,56 @@ use cluster_dockerfile::{Instruction, Problem};
 use cluster_image::ImageError;
 use cluster_runtime::RuntimeError;
 
-/// Lines that are shown before and after one.
+/// The number of Dockerfile lines shown before and after the failed one.
 const AROUND: usize = 2;
 
-/// What went wrong.
+/// The reason why an image was not built.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
-    /// The Dockerfile cannot be.
+    /// The Dockerfile is invalid.
     #[error("Dockerfile, {0}")]
     Recipe(#[from] Problem),
-    /// An instruction that is to change an image cannot be.
+    /// An instruction in a commit's changes is invalid.
     #[error("change {}: {}", .0.line, .0.what)]
     Change(Problem),
     /// A step failed.
     #[error(transparent)]
     Step(#[from] Box<Failed>),
-    /// The time that everything is to have is none.
-    #[error("SOURCE_DATE_EPOCH is {0}: write whole seconds since 1970")]
+    /// `SOURCE_DATE_EPOCH` is not a valid timestamp.
+    #[error("invalid SOURCE_DATE_EPOCH {0}: must be a whole number of seconds since 1970")]
     Epoch(String),
-    /// An image that it is made from says what nobody understands.
-    #[error("image {0} cannot be built on: {1}")]
+    /// The configuration of a base image cannot be parsed.
+    #[error("cannot use {0} as a base image: {1}")]
     Image(String, String),
-    /// An image that it is made from cannot be had.
+    /// A base image cannot be found or pulled.
     #[error("image {0}: {1}")]
     Fetch(String, #[source] ImageError),
-    /// The store.
+    /// The image store failed.
     #[error(transparent)]
     Store(#[from] ImageError),
-    /// The host.
+    /// An operation on the host failed.
     #[error(transparent)]
     Host(#[from] RuntimeError),
-    /// Who asked for it went away.
-    #[error("nobody waits for the image any more")]
+    /// The client disconnected.
+    #[error("the build was canceled because the client disconnected")]
     Gone,
-    /// No stage is left.
-    #[error("the Dockerfile makes nothing")]
+    /// There is no stage to build.
+    #[error("the Dockerfile produces no image")]
     Nothing,
 }
 
-/// A step that failed: where, why, and what it said last.
+/// A failed step, with its location, the reason and its last output.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failed {
-    /// Its line.
+    /// The line number in the Dockerfile.
     pub line: usize,
-    /// The instruction.
+    /// The text of the instruction.
     pub text: String,
-    /// Why.
+    /// The reason for the failure.
     pub reason: String,
-    /// Its last lines.
+    /// The last lines of the step's output.
     pub output: Vec<String>,
-    /// The Dockerfile around it.
+    /// The surrounding lines of the Dockerfile.
     excerpt: String,
 }
 
@@ -73,13 +73,13 @@ impl fmt::Display for Failed {
         let Self { line, text, reason, output, excerpt } = self;
         write!(f, "Dockerfile, line {line}: {}: {reason}\n{excerpt}", text.lines().next().unwrap_or_default())?;
         if !output.is_empty() {
-            write!(f, "\nIt said last:\n  {}", output.join("\n  "))?;
+            write!(f, "\nLast output:\n  {}", output.join("\n  "))?;
         }
         Ok(())
     }
 }
 
-/// The lines around one, which is marked.
+/// Formats the lines around `line`, which is marked with `>`.
 fn excerpt(text: &str, line: usize) -> String {
     let lines = text.lines().enumerate().map(|(place, text)| (place + 1, text));
     let near = lines.filter(|(place, _)| place.abs_diff(line) <= AROUND);

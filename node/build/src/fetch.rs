@@ -1,5 +1,5 @@
-//! What ADD takes from elsewhere: files by their URLs, and git repositories. They come into a folder of the build, from where they are copied like
-//! others.
+//! Downloads the remote sources of `ADD`: files by URL, and git repositories. They are stored in a
+//! build directory and then copied like local files.
 
 mod git;
 mod http;
@@ -9,30 +9,30 @@ use std::path::{Path, PathBuf};
 use cluster_dockerfile::{Copy, Step};
 use reqwest::Url;
 
-/// The folder with what was fetched, beside the files of the context.
+/// The directory of downloaded sources, which is overlaid on the build context.
 pub(crate) const FETCHED: &str = ".fetched-by-cluster";
 
-/// Whether a path is in it.
+/// Returns whether a path is in the downloads directory.
 pub(crate) fn is_fetched(path: &str) -> bool {
     path.trim_start_matches('/').starts_with(FETCHED)
 }
 
-/// Something elsewhere.
+/// A remote source.
 enum Remote {
     File(http::Remote),
     Repository(git::Source),
 }
 
-/// What an instruction takes from elsewhere, on its way here.
+/// The remote sources of one instruction.
 pub(crate) struct Remotes {
     copy: Copy,
-    /// None for what is here.
+    /// One entry per source, which is `None` if it is local.
     sources: Vec<Option<Remote>>,
     checksum: Option<String>,
 }
 
 impl Remotes {
-    /// None when all that the step takes is here.
+    /// Returns `None` if the step has no remote sources.
     pub(crate) fn of(step: &Step) -> Result<Option<Self>, String> {
         let Step::Copy(copy) = step else { return Ok(None) };
         let sources: Vec<Option<Remote>> = copy.sources.iter().map(|source| remote(source)).collect::<Result<_, _>>()?;
@@ -41,18 +41,20 @@ impl Remotes {
             return Ok(Some(Self { copy: copy.clone(), sources, checksum }));
         }
         match checksum {
-            Some(_) => Err("--checksum is for what is fetched, and these files are here".to_owned()),
+            Some(_) => Err("--checksum applies only to remote sources".to_owned()),
             None => Ok(None),
         }
     }
 
-    /// Names a file before it comes, by its checksum or by what its server says of it. None when nobody says.
+    /// Identifies a single remote file without downloading it, by its checksum or response headers.
+    /// Returns `None` if that is not possible.
     pub(crate) async fn version(&mut self) -> Result<Option<String>, String> {
         let [Some(Remote::File(file))] = self.sources.as_mut_slice() else { return Ok(None) };
         file.version(self.checksum.as_deref()).await
     }
 
-    /// Fetches all into a folder, and gives the instruction with the places where it is now below that.
+    /// Downloads all remote sources into a directory, and returns the instruction rewritten to use
+    /// their local paths.
     pub(crate) async fn bring(self, folder: &Path) -> Result<Copy, String> {
         let Self { mut copy, sources, checksum } = self;
         let keeps_git = flag(&copy, "keep-git-dir") == Some("true");
@@ -85,10 +87,11 @@ fn remote(source: &str) -> Result<Option<Remote>, String> {
     if !is_url {
         return Ok(None);
     }
-    Url::parse(source).map(|url| Some(Remote::File(http::Remote::new(url)))).map_err(|error| format!("{source} is no URL: {error}"))
+    Url::parse(source).map(|url| Some(Remote::File(http::Remote::new(url)))).map_err(|error| format!("invalid URL {source}: {error}"))
 }
 
-/// Gives all files below a path one time: when they were fetched says nothing of them.
+/// Sets the times of all files below a path, so that they do not depend on when they were
+/// downloaded.
 fn date(path: &Path, seconds: i64) -> std::io::Result<()> {
     use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, utimensat};
     if path.symlink_metadata()?.is_dir() {

@@ -1,4 +1,4 @@
-//! The files of a stage: the layers of its image, and a folder for each step since.
+//! The file system of a stage: the layers of its base image, plus one directory per step.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,14 +9,14 @@ use tempfile::TempDir;
 
 use crate::place::Place;
 
-/// Folders of one process have names of their own.
+/// Makes directory names unique within the process.
 static NUMBERS: AtomicUsize = AtomicUsize::new(0);
 
-/// See the module. A clone goes its own way.
+/// The layer stack of a stage. Clones evolve independently.
 #[derive(Clone)]
 pub(crate) struct Files {
     workshop: Arc<TempDir>,
-    /// Lowest first.
+    /// The layer directories, lowest first.
     layers: Vec<PathBuf>,
 }
 
@@ -29,25 +29,26 @@ impl Files {
         &self.layers
     }
 
-    /// What the last step made, which is to get a place in the store.
+    /// Removes and returns the last step's layer, so that it can be moved into the store.
     pub(crate) fn take_last(&mut self) -> Option<PathBuf> {
         self.layers.pop()
     }
 
-    /// Puts a layer of the store on top. No folder can be stacked twice; the upper one alone gives the same view.
+    /// Puts a layer from the store on top. An overlay cannot contain a directory twice, so a lower
+    /// duplicate is removed, which gives the same view.
     pub(crate) fn put(&mut self, layer: &Path) {
         self.layers.retain(|other| other != layer);
         self.layers.push(layer.to_owned());
     }
 
-    /// A new empty folder in the workshop.
+    /// Creates an empty directory in the build's working directory.
     pub(crate) fn fresh(&self, what: &str) -> std::io::Result<PathBuf> {
         let folder = self.workshop.path().join(format!("{what}-{}", NUMBERS.fetch_add(1, Ordering::Relaxed)));
         std::fs::create_dir(&folder)?;
         Ok(folder)
     }
 
-    /// Takes a folder that a step wrote as the next layer.
+    /// Adds the directory that a step wrote as the next layer.
     pub(crate) fn add(&mut self, written: &Path) -> std::io::Result<()> {
         let place = self.fresh("layer")?;
         std::fs::rename(written, &place)?;
@@ -55,7 +56,8 @@ impl Files {
         Ok(())
     }
 
-    /// Lets a step change the files; what it writes is the next layer. One that is alone sees nothing of those below.
+    /// Runs `step` on a writable view and adds its changes as the next layer. With `is_alone`, the
+    /// lower layers are not visible.
     pub(crate) fn change(&mut self, is_alone: bool, step: impl FnOnce(&Place) -> Result<(), String>) -> Result<(), String> {
         let (upper, work) = (self.folder("upper")?, self.folder("work")?);
         let failed = |error: std::io::Error| format!("cannot mount the stage's layers: {error}");
@@ -66,7 +68,7 @@ impl Files {
         self.add(&upper).map_err(|error| error.to_string())
     }
 
-    /// The files as they are.
+    /// Opens a read-only view of the current files.
     pub(crate) fn look(&self) -> Result<Place, String> {
         overlay::readable(&self.layers).map(Place::new).map_err(|error| error.to_string())
     }

@@ -1,4 +1,5 @@
-//! What a command is lent for as long as it runs (`RUN --mount`), as the mounts, files and variables of its container.
+//! Translates `RUN --mount` options into the mounts, files and environment variables of the
+//! command's container.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,26 +11,27 @@ use cluster_types::{MountKind, Payload, ValueKind, ValueMount, VolumeMount};
 use crate::caches::{Borrowed, Caches};
 use crate::copy::{self, From};
 
-/// Shorter secrets are seen everywhere.
+/// Shorter secrets are not redacted, because they would match unrelated output.
 const TELLING: usize = 4;
 
-/// See the module.
+/// The resolved mounts of one `RUN` command. It holds their sources and cache locks while the
+/// command runs.
 #[derive(Default)]
 pub(crate) struct Lent {
     pub(crate) mounts: Vec<cluster_types::Mount>,
-    /// What is in the volumes among them.
+    /// The contents of the volumes in `mounts`, by target.
     pub(crate) trees: BTreeMap<String, Tree>,
     pub(crate) files: Vec<(ValueMount, Payload)>,
-    /// `NAME=value` each.
+    /// Secrets passed as environment variables, as `NAME=value`.
     pub(crate) variables: Vec<Payload>,
-    /// Texts that nobody is to read.
+    /// The strings to redact from the output.
     hidden: Vec<String>,
     sources: Vec<From>,
     caches: BTreeMap<String, Borrowed>,
 }
 
 impl Lent {
-    /// Lends what a command asks for. Where a mount names files of somewhere else, they stand beside it.
+    /// Resolves a command's mounts. Each is paired with its source tree, if it has one.
     pub(crate) async fn new(
         mounts: Vec<(&Loan, Option<From>)>,
         caches: &Caches,
@@ -84,19 +86,19 @@ impl Lent {
         Ok(())
     }
 
-    /// All places where something is mounted.
+    /// Returns all mount targets.
     pub(crate) fn targets(&self) -> impl Iterator<Item = &str> {
         let files = self.files.iter().map(|(file, _)| file.target.as_str());
         self.mounts.iter().map(|mount| mount.target.as_str()).chain(files)
     }
 
-    /// A line without the secrets that are in it.
+    /// Replaces the secrets in a line with `***`.
     pub(crate) fn censored(&self, line: String) -> String {
         self.hidden.iter().fold(line, |line, secret| if line.contains(secret) { line.replace(secret, "***") } else { line })
     }
 }
 
-/// Takes each cache once, and all in the same order, so that no two commands wait for each other.
+/// Locks each cache once, in a fixed order, so that commands cannot deadlock.
 async fn borrow(mounts: &[(&Loan, Option<From>)], caches: &Caches) -> BTreeMap<String, Borrowed> {
     let mut wanted: BTreeMap<&String, Sharing> = BTreeMap::new();
     for (mount, _) in mounts {

@@ -1,8 +1,10 @@
-//! Builds images on a node: the steps of a Dockerfile, each on the files that those before it left.
+//! Builds images from Dockerfiles on a node.
 //!
-//! `cluster-dockerfile` says what is to be done, and what its result depends on. Here it is done, unless that was done before: commands run in
-//! containers ([`run`]), files are copied ([`copy`]), and the folder that a step wrote is its layer, which the image store takes as it is. Called by the
-//! daemon for `cluster image build`. What a container has written becomes an image in the same way ([`Commit`]).
+//! `cluster-dockerfile` determines each step and its cache key. This crate executes the steps that
+//! are not cached: it runs commands in containers ([`run`]) and copies files ([`copy`]). The
+//! directory that a step writes becomes its layer, which the image store takes over unchanged. The
+//! daemon calls this crate for `cluster image build`, and to create an image from a container
+//! ([`CommitRequest`]).
 
 mod build;
 mod caches;
@@ -39,60 +41,62 @@ pub use progress::{Event, What};
 pub use sent::Sent;
 pub use turns::Turns;
 
-/// Builds images for one store.
+/// Builds images into one image store.
 #[derive(Clone)]
 pub struct Builder {
-    /// Where images come from and go.
+    /// The store for base images and results.
     pub images: ImageStore,
-    /// How containers are started.
+    /// The command that starts the shim.
     pub shim: ShimCommand,
-    /// A short name for what is global to the machine.
+    /// A short tag in the names of host-wide resources.
     pub tag: String,
-    /// What all builds share.
+    /// The concurrency limits and digest cache that all builds share.
     pub turns: Turns,
 }
 
-/// What is to be built.
+/// A request to build an image.
 #[derive(Debug, Clone, Default)]
 pub struct Order {
     /// The text of the Dockerfile.
     pub recipe: String,
-    /// The folders with the files that it may copy, lowest first: see [`view`].
+    /// The directories that make up the build context, lowest first. See [`view`].
     pub context: Vec<PathBuf>,
-    /// Arguments and target.
+    /// The build arguments and target.
     pub options: Options,
-    /// Names for the image, in full.
+    /// The fully qualified names for the image.
     pub names: Vec<String>,
-    /// What commands may ask for, and nobody else learns of.
+    /// The secrets that `RUN` commands can mount, by ID. They are not exposed anywhere else.
     pub secrets: BTreeMap<String, Payload>,
-    /// Every step runs, whatever was done before.
+    /// Whether to run every step, ignoring the build cache.
     pub no_cache: bool,
-    /// Images are fetched anew, also when they are here.
+    /// Whether to pull base images even if they are present.
     pub pull: bool,
-    /// What its commands may use. With a limit they run one after the other, so that it holds for all together.
+    /// The resource limits for commands. With a limit, commands run one at a time, so that it
+    /// applies to the build as a whole.
     pub limits: Limits,
-    /// Labels of the image, whatever the Dockerfile says.
+    /// Labels for the image, which override those in the Dockerfile.
     pub labels: BTreeMap<String, String>,
 }
 
 impl Builder {
-    /// Ends the commands of builds that an earlier daemon has left. Called before the first build.
+    /// Kills build commands left by a previous daemon. Call this before the first build.
     ///
     /// # Errors
-    /// When the host has no control groups.
+    /// Fails if cgroups are unavailable.
     pub async fn clear(&self) -> Result<(), RuntimeError> {
         end_left(&run::tag(&self.tag)).await
     }
 
-    /// Builds an image. What happens is told; when nobody listens any more, the build ends.
+    /// Builds an image and sends progress events to `say`. The build is canceled if the receiver is
+    /// dropped.
     ///
     /// # Errors
-    /// What is wrong with the Dockerfile, with its line; how a command ended; or what the host could not do.
+    /// Fails if the Dockerfile is invalid, a step fails, or an operation on the host fails.
     pub async fn build(&self, order: &Order, say: mpsc::Sender<Event>) -> Result<Image, BuildError> {
         let built = build::build(self, order, say).await;
-        // Also what a build did that failed later need not be done again.
+        // Persist the cache even if the build failed, so that completed steps are not repeated.
         if let Err(error) = self.images.settle().await {
-            tracing::warn!(%error, "what builds have made could not be written down");
+            tracing::warn!(%error, "failed to persist the build cache");
         }
         built
     }

@@ -1,4 +1,4 @@
-//! What is told of a build while it runs.
+//! Progress events of a running build.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -7,42 +7,42 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc;
 
-/// Lines of a step that an error repeats.
+/// The number of a step's last output lines that are included in its error.
 const LAST: usize = 10;
-/// Lines that may wait.
+/// The number of output lines that can be queued.
 const WAITING: usize = 64;
 
-/// Something that happened to a step.
+/// A progress event of one step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// Its number. Steps of several stages run at once.
+    /// The step's number. Steps of different stages run concurrently.
     pub step: usize,
-    /// What happened.
+    /// The kind of event.
     pub what: What,
 }
 
-/// See [`Event`].
+/// The kind of a [`ProgressEvent`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum What {
-    /// It begins: `[build 2/5] RUN make`.
+    /// The step started. This holds its title, such as `[build 2/5] RUN make`.
     Began(String),
-    /// It wrote a line.
+    /// The step wrote a line of output.
     Line(String),
-    /// It was done before.
+    /// The step's result was found in the cache.
     Cached,
-    /// It is done, and took so long.
+    /// The step succeeded after this duration.
     Done(Duration),
-    /// It failed. The end of the build says why.
+    /// The step failed. The build's result has the reason.
     Failed,
 }
 
-/// Tells who listens.
+/// Sends progress events to the client.
 pub(crate) struct Teller {
     to: mpsc::Sender<Event>,
     steps: AtomicUsize,
 }
 
-/// A step that is being told of.
+/// Reports the progress of one step.
 pub(crate) struct Told<'a> {
     teller: &'a Teller,
     step: usize,
@@ -54,7 +54,7 @@ impl Teller {
         Self { to, steps: AtomicUsize::new(0) }
     }
 
-    /// Comes to an end when nobody listens any more.
+    /// Completes when the client has dropped the receiver.
     pub(crate) async fn gone(&self) {
         self.to.closed().await;
     }
@@ -72,11 +72,11 @@ impl Told<'_> {
     }
 
     async fn say(&self, what: What) {
-        // Whether somebody listens is seen elsewhere.
+        // A closed channel is detected by `ProgressSender::closed`.
         let _ = self.teller.to.send(Event { step: self.step, what }).await;
     }
 
-    /// Passes on what work says, and keeps its last lines.
+    /// Runs `work` and forwards its output. Returns its result and its last lines.
     pub(crate) async fn listen<T, F: Future<Output = T>>(&self, work: impl FnOnce(mpsc::Sender<String>) -> F) -> (T, Vec<String>) {
         let (say, mut said) = mpsc::channel::<String>(WAITING);
         let passing = async {

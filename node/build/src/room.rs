@@ -1,12 +1,14 @@
-//! How much a step may write when the size is not its user's choice: archives and servers may claim anything.
+//! Limits how much a step may write from untrusted sources, because archives and servers can claim
+//! any size.
 
 use std::io;
 use std::path::Path;
 
-/// As much as a layer may have, in bytes.
+/// The maximum size of a layer.
 pub(crate) const LAYER: u64 = 32 << 30;
 
-/// Bytes that may be written into a folder. A part of the disk stays free: containers of this host use it too.
+/// Returns how many bytes may be written to a directory. A tenth of the free space is left for the
+/// host's containers.
 pub(crate) fn room(folder: &Path) -> io::Result<u64> {
     let disk = rustix::fs::statvfs(folder)?;
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);

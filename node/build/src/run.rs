@@ -1,4 +1,5 @@
-//! Runs commands on the files of a stage, each in a container of its own that has the same rights as those of services.
+//! Runs `RUN` commands on a stage's file system. Each gets its own container, with the same
+//! privileges as a service's.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -23,18 +24,19 @@ use crate::files::Files;
 use crate::lend::Lent;
 use crate::stubs::Stubs;
 
-/// Several builds of one host do not meet.
+/// Gives each build a unique runtime tag.
 static BUILDS: AtomicUsize = AtomicUsize::new(0);
 
 /// Runs the commands of one build.
 pub(crate) struct Runner {
     runtime: EmbeddedRuntime,
     stacks: Arc<Stacks>,
-    /// Of each command.
+    /// The resource limits of each command.
     limits: Limits,
 }
 
-/// The layers below each command and what it is lent, by the name that its container knows.
+/// An image source that provides each command's layers and mounted trees, by the image name in its
+/// spec.
 #[derive(Default)]
 struct Stacks(Mutex<BTreeMap<String, Stack>>);
 
@@ -74,7 +76,7 @@ impl Runner {
         Ok(Self { runtime: EmbeddedRuntime::open(config).await?, stacks, limits })
     }
 
-    /// Runs a command to its end, and takes what it wrote as the next layer.
+    /// Runs a command to completion and adds its changes as the next layer.
     pub(crate) async fn run(
         &self,
         files: &mut Files,
@@ -105,7 +107,7 @@ impl Runner {
             let line = line.map_err(|error| error.to_string())?;
             let _ = say.send(lent.censored(shown(&String::from_utf8_lossy(&line.text)).to_owned())).await;
         }
-        // The last line may be heard before the end.
+        // The log can end before the exit is reported.
         let ended = loop {
             let now = self.runtime.observe(config.task).await.map_err(|error| error.to_string())?;
             if now.phase == ContainerPhase::Exited {
@@ -119,20 +121,21 @@ impl Runner {
         }
     }
 
-    /// Ends what may still run.
+    /// Removes any containers that are still running.
     pub(crate) async fn close(&self) {
         let left = self.runtime.list().await.unwrap_or_default();
-        // All at once: who broke a build off does not wait for one after the other.
+        // Remove them concurrently, so that canceling a build is fast.
         join_all(left.into_iter().map(|task| self.runtime.remove(task))).await;
     }
 }
 
-/// What the tags of all builds of a daemon begin with.
+/// Returns the prefix of the runtime tags of a daemon's builds.
 pub(crate) fn tag(daemon: &str) -> String {
     format!("{daemon}b")
 }
 
-/// What a terminal shows of a line in the end: apt ends its lines with a carriage return, others write a bar over the last one.
+/// Returns the part of a line that a terminal would finally show. apt ends lines with a carriage
+/// return, and other tools use one to redraw progress bars.
 fn shown(line: &str) -> &str {
     line.trim_end_matches('\r').rsplit('\r').next().unwrap_or_default()
 }

@@ -1,5 +1,6 @@
-//! The files that a user of another host sends to build from. They stay for his next build of the same folder, which sends only what has changed; like
-//! what commands keep, they count as the builds' cache and go with that.
+//! Build contexts uploaded from another host. They are kept so that the next build of the same
+//! directory only sends changed files. Like cache mounts, they count as build cache and are pruned
+//! with it.
 
 use std::fs;
 use std::io::{self, Read};
@@ -12,17 +13,17 @@ use cluster_runtime::archive::{self, Listing};
 use crate::caches::{Borrowed, Caches};
 use crate::{BuildError, Builder};
 
-/// See the module. Nobody else has them as long as this lives.
+/// The cached copy of a remote build context, locked for exclusive use until it is dropped.
 pub struct Sent {
     place: PathBuf,
     _borrowed: Borrowed,
 }
 
 impl Builder {
-    /// What is left of the files of a folder, which `whence` tells from others.
+    /// Locks and returns the cached context for a client directory, which `whence` identifies.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on an I/O error.
     pub async fn sent(&self, whence: &str) -> Result<Sent, BuildError> {
         let id = format!("files of {whence}");
         let borrowed = Caches(self.images.cache_mounts()).borrow(&id, Sharing::Private).await;
@@ -32,16 +33,17 @@ impl Builder {
 }
 
 impl Sent {
-    /// What they were.
+    /// Returns the listing from the previous upload.
     #[must_use]
     pub fn listing(&self) -> Vec<u8> {
         fs::read(self.place.join("listing")).unwrap_or_default()
     }
 
-    /// Makes them what they are now: those that a listing has otherwise come in a tar. Where they are.
+    /// Updates the files to match `listing`, given a tar archive of those that changed. Returns
+    /// their directory.
     ///
     /// # Errors
-    /// What is wrong with the tar, or the disk. All of them are sent the next time.
+    /// Fails if the archive is invalid or on an I/O error. The next build then uploads all files.
     pub fn renew(&self, listing: &[u8], changed: impl Read) -> io::Result<PathBuf> {
         let (list, files) = (self.place.join("listing"), self.place.join("files"));
         let old = Listing::read(&self.listing());

@@ -1,4 +1,4 @@
-//! A stage of a build as far as it has come, and each step that leads on.
+//! Builds one stage step by step, using the build cache where possible.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,33 +17,33 @@ use crate::files::Files;
 use crate::lend::Lent;
 use crate::place::Place;
 
-/// What a command says, line by line.
+/// Receives a command's output, line by line.
 type Lines = mpsc::Sender<String>;
 
-/// See the module.
+/// The state of a stage after the steps executed so far.
 #[derive(Clone)]
 pub(crate) struct Stage {
     pub(crate) scene: Scene,
     pub(crate) history: Vec<HistoryEntry>,
-    /// All its layers, lowest first, those of the image that it is made from too.
+    /// All layers, lowest first, including those of the base image.
     pub(crate) layers: Vec<Layer>,
     pub(crate) base: Option<Below>,
-    /// When its last layer was made.
+    /// The creation time of the last layer.
     pub(crate) created: Option<String>,
     files: Files,
     key: Key,
 }
 
-/// The image that a stage is made from.
+/// The base image of a stage.
 #[derive(Clone)]
 pub(crate) struct Below {
     pub(crate) digest: String,
     pub(crate) layers: usize,
-    /// It stays as long as it is needed.
+    /// Protects the image from removal during the build.
     _hold: Arc<Hold>,
 }
 
-/// Where an instruction stands: its stage, and what is shown before it.
+/// A stage's index, name and number of steps, for progress titles.
 struct Stand {
     place: usize,
     name: String,
@@ -57,7 +57,8 @@ impl Stand {
 }
 
 impl Stage {
-    /// Makes a stage: all its steps, those first that its image asks for.
+    /// Builds a stage by running the base image's ONBUILD triggers and then the stage's own
+    /// instructions.
     pub(crate) async fn make(build: &Build<'_>, place: usize, base: &Base) -> Result<Self, BuildError> {
         let recipe = &build.recipe.stages[place];
         let steps = 1 + recipe.instructions.iter().filter(|instruction| instruction.is_step()).count();
@@ -120,7 +121,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Does a step, or finds what came of it when it was done before. Tells whether it was.
+    /// Executes a step or takes its layer from the cache. Returns true on a cache hit.
     async fn step(&mut self, build: &Build<'_>, step: &Step, place: usize, say: (usize, Lines)) -> Result<bool, String> {
         let (images, turns) = (&build.builder.images, &build.builder.turns);
         let mut remotes = Remotes::of(step)?;
@@ -140,10 +141,11 @@ impl Stage {
             None => {
                 let _place = turns.place().await;
                 self.carry_out(build, (step, place), from, say).await?;
-                let written = self.files.take_last().ok_or("it left no files")?;
+                let written = self.files.take_last().ok_or("the step produced no layer")?;
                 let layer =
                     images.take_layer(written, self.layers.clone(), build.latest, build.now()).await.map_err(|error| error.to_string())?;
-                // Who works in the folder meanwhile gets what was there, but nobody else does.
+                // Do not cache the layer if the context changed during the step, because it would
+                // not match its key.
                 if !reads_context(step) || self.key_of(build, step, (place, folder)).await?.0 == key {
                     images.remember(key.as_str(), &layer);
                 }
@@ -157,7 +159,7 @@ impl Stage {
         Ok(is_known)
     }
 
-    /// Puts the layer of a step on top. What comes next depends on the steps before it, and on the files that they made.
+    /// Adds a step's layer. Later cache keys depend on both the step and the layer's digest.
     fn lay(&mut self, step: &Key, layer: Layer) {
         self.key = self.key.made(step.as_str()).made(layer.digest());
         self.created = Some(layer.created().to_owned());
@@ -165,20 +167,21 @@ impl Stage {
         self.layers.push(layer);
     }
 
-    /// What a step depends on that takes a file from elsewhere, where that can be known before it comes.
+    /// Returns the cache key of a step that downloads a file, if it can be computed without the
+    /// download.
     async fn version(&self, step: &Step, remotes: Option<&mut Remotes>) -> Result<Option<Key>, String> {
         let (Step::Copy(copy), Some(remotes)) = (step, remotes) else { return Ok(None) };
         Ok(remotes.version().await?.map(|version| self.key.copy(copy, &version)))
     }
 
-    /// A step that takes files from elsewhere as one that finds them in a folder here.
+    /// Downloads a step's remote sources. Returns the rewritten step and the download directory.
     async fn fetched(&self, remotes: Option<Remotes>) -> Result<Option<(Step, PathBuf)>, String> {
         let Some(remotes) = remotes else { return Ok(None) };
         let folder = self.files.fresh("fetched").map_err(|error| error.to_string())?;
         Ok(Some((Step::Copy(remotes.bring(&folder).await?), folder)))
     }
 
-    /// What the result of a step depends on, and the files that it copies.
+    /// Returns a step's cache key and, for a copy, its source tree.
     async fn key_of(
         &self,
         build: &Build<'_>,
@@ -220,14 +223,14 @@ impl Stage {
                 self.change(false, move |place| place.folder(&path, &place.owner(&user)?).map(drop)).await
             }
             Step::Copy(copy) => {
-                let (copy, from) = (copy.clone(), from.ok_or("nothing is to be copied")?);
+                let (copy, from) = (copy.clone(), from.ok_or("the copy has no source")?);
                 self.change(copy.is_alone(), move |place| copy::copy(&copy, &from, place)).await
             }
             Step::Settings => Ok(()),
         }
     }
 
-    /// Lets a step change the files, on a thread that may wait for the disk.
+    /// Runs `step` on the stage's files, on a blocking thread.
     async fn change(&mut self, is_alone: bool, step: impl FnOnce(&Place) -> Result<(), String> + Send + 'static) -> Result<(), String> {
         let mut files = self.files.clone();
         self.files = aside(move || files.change(is_alone, step).map(|()| files)).await??;
@@ -235,7 +238,7 @@ impl Stage {
     }
 }
 
-/// Whether a step sees files that their user may change at any time.
+/// Returns whether a step reads the build context, which can change at any time.
 fn reads_context(step: &Step) -> bool {
     match step {
         Step::Copy(copy) => !copy.sources.is_empty() && copy.transfer.flags.iter().all(|(flag, _)| flag != "from"),
@@ -245,7 +248,7 @@ fn reads_context(step: &Step) -> bool {
 }
 
 impl Build<'_> {
-    /// Finds or fetches an image, which stays as long as the promise lives.
+    /// Finds or pulls an image. Returns its digest and a lease that protects it from removal.
     async fn image(&self, name: &str) -> Result<(String, Hold), ImageError> {
         if self.order.pull {
             self.builder.images.pull(&name.parse()?, None, |_| {}).await?;
@@ -254,7 +257,7 @@ impl Build<'_> {
         Ok((image.digest, hold))
     }
 
-    /// What is copied from: the context, an earlier stage, or an image.
+    /// Opens the source of a copy or mount: the context, an earlier stage or an image.
     async fn source(&self, name: Option<&str>, place: usize) -> Result<From, String> {
         let Some(name) = name else { return From::context(&self.order.context) };
         if let Some(earlier) = self.recipe.source(name, place) {
@@ -268,7 +271,7 @@ impl Build<'_> {
         From::files(&files).map(|from| from.holding(hold))
     }
 
-    /// The digests of the files that a command finds beside those of its stage.
+    /// Returns the digests of the files that a command mounts.
     async fn seen(&self, run: &Run, place: usize) -> Result<Vec<String>, String> {
         let mut seen = Vec::new();
         for files in run.loans.iter().filter_map(Loan::files) {
@@ -279,7 +282,7 @@ impl Build<'_> {
         Ok(seen)
     }
 
-    /// Lends a command what it asks for.
+    /// Resolves a command's `--mount` options.
     async fn lend(&self, run: &Run, place: usize) -> Result<Lent, String> {
         let mut loans = Vec::new();
         for loan in &run.loans {
@@ -293,7 +296,7 @@ impl Build<'_> {
     }
 }
 
-/// Does something on a thread that may wait for the disk.
+/// Runs `work` on a blocking thread.
 async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| format!("it was broken off: {error}"))
+    tokio::task::spawn_blocking(work).await.map_err(|error| format!("the step was aborted: {error}"))
 }

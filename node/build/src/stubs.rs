@@ -1,5 +1,6 @@
-//! What the mounts of a command leave behind: an empty file or folder where there was none, and copies of the folders above. None of it is the
-//! command's, so it does not belong into its layer.
+//! Removes mount stubs from a layer. Mounting creates an empty file or directory for each missing
+//! mount point and copies up its parents. These are not the command's changes, so they do not
+//! belong in its layer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -12,18 +13,19 @@ use rustix::io::Errno;
 
 use crate::place::hides;
 
-/// Files that every container has mounted. The folders of the system stay where there were none, as docker leaves them.
+/// The files mounted in every container. Like Docker, this leaves `/dev`, `/proc` and `/sys` in the
+/// layer if they had to be created.
 const MOUNTED: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 
-/// See the module. Paths begin at the root.
+/// The paths that mounting will create, relative to the root.
 pub(crate) struct Stubs {
     missing: BTreeSet<PathBuf>,
-    /// Mode and owner of the folders in which something is missing.
+    /// The mode and owner of the existing parents of missing paths.
     above: BTreeMap<PathBuf, (u32, u32, u32)>,
 }
 
 impl Stubs {
-    /// Looks what is not there yet of the places where something will be mounted.
+    /// Records which mount points do not exist yet.
     pub(crate) fn of<'a>(layers: &[PathBuf], targets: impl Iterator<Item = &'a str>) -> Result<Self, String> {
         let root = overlay::readable(layers).map_err(|error| error.to_string())?;
         let mut stubs = Self { missing: BTreeSet::new(), above: BTreeMap::new() };
@@ -45,7 +47,8 @@ impl Stubs {
         Ok(stubs)
     }
 
-    /// Takes them out of what a command wrote. What it put there stays, and the folders that lead to it.
+    /// Removes the stubs from a command's layer. Anything that the command wrote is kept, with its
+    /// parent directories.
     pub(crate) fn clear(&self, written: &Path) -> io::Result<()> {
         let root = rustix::fs::open(written, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
         for path in self.missing.iter().rev() {
@@ -62,14 +65,14 @@ fn looks(what: &Stat) -> (u32, u32, u32) {
     (what.st_mode, what.st_uid, what.st_gid)
 }
 
-/// A command may have led any path elsewhere: links are not followed.
+/// Opens a directory without following symlinks, because the command may have redirected any path.
 fn open(root: &OwnedFd, path: &Path) -> rustix::io::Result<OwnedFd> {
     let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
     openat2(root, path, flags, Mode::empty(), ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS)
 }
 
-/// Removes an empty folder, or a file.
+/// Removes a file or an empty directory if `is_ours` returns true.
 fn remove(root: &OwnedFd, path: &Path, is_ours: impl FnOnce(&Stat) -> bool) -> io::Result<()> {
     let (Ok(folder), Some(name)) = (open(root, path.parent().unwrap_or(Path::new(""))), path.file_name()) else { return Ok(()) };
     let Ok(what) = statat(&folder, name, AtFlags::SYMLINK_NOFOLLOW) else { return Ok(()) };

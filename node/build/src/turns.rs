@@ -1,4 +1,5 @@
-//! Who may work: so many steps of all builds at once, and of equal ones only the first. The others find what it made.
+//! Limits the number of concurrent steps across all builds, and deduplicates identical steps: the
+//! first runs, and the others then find its result in the cache.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -8,10 +9,10 @@ use tokio::sync::{Mutex as Turn, OwnedMutexGuard, OwnedSemaphorePermit, Semaphor
 
 use crate::digests::Digests;
 
-/// Steps at once on a host with one core, and with many.
+/// The minimum and maximum number of concurrent steps. Within this range there is one per CPU.
 const STEPS: (usize, usize) = (2, 16);
 
-/// What the builds of a host share.
+/// The state that all builds on a host share.
 #[derive(Debug, Clone)]
 pub struct Turns {
     places: Arc<Semaphore>,
@@ -27,7 +28,7 @@ impl Default for Turns {
 }
 
 impl Turns {
-    /// Waits until nobody else does an equal step.
+    /// Waits until no step with the same cache key is running.
     pub(crate) async fn equal(&self, key: &Key) -> OwnedMutexGuard<()> {
         let turn = {
             let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
@@ -42,7 +43,7 @@ impl Turns {
         turn.lock_owned().await
     }
 
-    /// Waits for a place to work. It is never closed.
+    /// Waits for a free slot. The semaphore is never closed, so this always returns a permit.
     pub(crate) async fn place(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.places).acquire_owned().await.ok()
     }

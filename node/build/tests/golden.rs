@@ -1,6 +1,7 @@
-//! Small builds in real containers, beside what docker's builder made of them: what the image says of itself, its history, and the files of each layer.
+//! Compares small builds in real containers with the results of Docker's builder: the image
+//! configuration, the history and the files in each layer.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests: what goes wrong ends the test")]
+#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,14 +18,14 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
-/// When all files of users were written.
+/// The modification time of all context files.
 const TIME: u64 = 1_000_000_000;
 
 fn busybox() -> PathBuf {
     ["/bin/busybox", "/usr/bin/busybox"].map(PathBuf::from).into_iter().find(|path| path.exists()).unwrap()
 }
 
-/// The image that the cases begin with.
+/// Imports the base image that the cases use.
 async fn import_base(images: &ImageStore) {
     let mut layer = tar::Builder::new(Vec::new());
     let add = |layer: &mut tar::Builder<Vec<u8>>, path: &str, mode: u32, kind: tar::EntryType, content: &[u8]| {
@@ -100,7 +101,7 @@ fn images_digest(bytes: &[u8]) -> String {
     format!("sha256:{}", said.split(' ').next().unwrap())
 }
 
-/// The folder that a case sends, without what its `.dockerignore` leaves out.
+/// Creates a case's build context, without the files that its `.dockerignore` excludes.
 fn context(case: &Value) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("Dockerfile"), case["dockerfile"].as_str().unwrap()).unwrap();
@@ -147,7 +148,7 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
     packed.finish().unwrap()
 }
 
-/// A tar with files and links.
+/// Builds a tar archive of files and symlinks.
 fn archive(members: &serde_json::Map<String, Value>) -> Vec<u8> {
     let mut tar = tar::Builder::new(Vec::new());
     for (path, what) in members {
@@ -192,7 +193,7 @@ fn below(folder: &Path, from: &str) -> Vec<String> {
     found
 }
 
-/// What is in a layer, as the cases say it, but for times.
+/// Lists a layer's entries in the format of the golden cases, without times.
 fn entries(layer: &Path) -> BTreeSet<String> {
     let mut names = std::collections::BTreeMap::new();
     let entry = |path: &String| {
@@ -219,7 +220,7 @@ fn entries(layer: &Path) -> BTreeSet<String> {
             }
             () => match fs::read_to_string(layer.join(path)) {
                 Ok(text) if text.len() <= 4096 && !text.contains('\0') => format!("f {owner} {}", json!(text)),
-                // Of others only the size is known.
+                // The content of large or binary files is not compared.
                 _ => format!("f {owner} <big>"),
             },
         }
@@ -227,7 +228,7 @@ fn entries(layer: &Path) -> BTreeSet<String> {
     below(layer, "").iter().map(entry).collect()
 }
 
-/// Without times, and without folders that only lead to something.
+/// Removes the directories that only serve as parents of other entries.
 fn plain(entries: impl IntoIterator<Item = String>) -> BTreeSet<String> {
     let entries: Vec<String> = entries.into_iter().collect();
     let leads = |entry: &String| {
@@ -252,7 +253,7 @@ fn expected(layer: &Value) -> Vec<String> {
     layer.as_array().unwrap().iter().map(plain).collect()
 }
 
-/// What an image says of itself, and how it came to be.
+/// Returns an image's configuration and history.
 fn words(config: &Value) -> (Value, Vec<String>) {
     let mut settings = config["config"].clone();
     settings.as_object_mut().unwrap().retain(|_, value| *value != json!([]));
@@ -266,17 +267,17 @@ fn compare_words(case: &Value, image: &Image, store: &Path) -> Vec<String> {
     let config = fs::read(store.join("blobs/sha256").join(image.id.trim_start_matches("sha256:"))).unwrap();
     let (settings, history) = words(&serde_json::from_slice(&config).unwrap());
     let mut wanted = case["config"].clone();
-    // A relic of Windows.
+    // This field only matters on Windows.
     wanted.as_object_mut().unwrap().remove("ArgsEscaped");
     let pairs = [(settings, wanted), (json!(history), case["history"].clone())];
     pairs
         .into_iter()
         .filter(|(found, wanted)| found != wanted)
-        .map(|(found, wanted)| format!("  docker says {wanted}\n  here is {found}"))
+        .map(|(found, wanted)| format!("  expected (Docker): {wanted}\n  actual: {found}"))
         .collect()
 }
 
-/// Files that are younger or older than docker leaves them.
+/// Reports files whose modification time Docker preserves but this builder does not.
 fn compare_times(layer: &Value, folder: &Path) -> Vec<String> {
     let kept = |entry: &Value| {
         let entry = entry.as_str().unwrap();
@@ -290,16 +291,17 @@ fn compare_times(layer: &Value, folder: &Path) -> Vec<String> {
 
 fn compare(case: &Value, image: &Image) -> Vec<String> {
     let mut layers: Vec<&Value> = case["layers"].as_array().unwrap().iter().filter(|layer| **layer != json!("base")).collect();
-    // The same folder twice is there once.
+    // An overlay contains a repeated layer only once.
     layers.dedup_by_key(|layer| plain(expected(layer)));
     let found = &image.layers[image.layers.len().saturating_sub(layers.len())..];
     let differs = |(layer, path): (&&Value, &PathBuf)| {
         let (mut wanted, found) = (plain(expected(layer)), plain(entries(path)));
-        // A folder that hides all below it names nobody. The tar does, of which the digest is made.
+        // An opaque directory has no whiteouts on disk. They appear only in the tar from which the
+        // digest is computed.
         wanted.retain(|entry| !entry.contains("/.wh.") || found.iter().any(|other| other.contains("/.wh.")));
         (wanted != found).then(|| {
             let only = |one: &BTreeSet<String>, other: &BTreeSet<String>| one.difference(other).cloned().collect::<Vec<_>>().join(", ");
-            format!("  docker has {}\n  here is {}", only(&wanted, &found), only(&found, &wanted))
+            format!("  only in Docker's layer: {}\n  only in this layer: {}", only(&wanted, &found), only(&found, &wanted))
         })
     };
     let times = layers.iter().zip(found).flat_map(|(layer, path)| compare_times(layer, path));
@@ -350,7 +352,7 @@ async fn layers_have_the_files_that_those_of_docker_have() {
                 found => wrong.push(format!("{name}:\n{}", found.join("\n"))),
             },
             (Err(_), Value::String(_)) => same += 1,
-            (Ok(_), error) => wrong.push(format!("{name}: is not refused: {error}")),
+            (Ok(_), error) => wrong.push(format!("{name}: expected this error, but the build succeeded: {error}")),
             (Err(error), _) => wrong.push(format!("{name}: {error}")),
         }
         listen.await.unwrap();

@@ -1,4 +1,5 @@
-//! An image with the maximum number of layers is built, run, compared, exported and committed.
+//! Tests that an image with the maximum number of layers can be built, run, diffed, exported and
+//! committed.
 
 use std::fs;
 use std::os::fd::AsRawFd as _;
@@ -15,7 +16,8 @@ use futures::StreamExt as _;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-/// Starts a shell script and returns its first line of output. The container then runs for another minute.
+/// Starts a shell script and returns its first line of output. The container then runs for another
+/// minute.
 async fn start(runtime: &EmbeddedRuntime, task: TaskId, image: &str, script: &str) -> Result<String> {
     let args = ["/bin/sh", "-c", &format!("{script}; exec sleep 60")].map(str::to_owned).to_vec();
     let container = ContainerSpec { image: image.to_owned(), args, ..ContainerSpec::default() };

@@ -1,6 +1,6 @@
-//! What single steps of a build can do, in real containers.
+//! Tests individual build steps in real containers.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests: what goes wrong ends the test")]
+#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,10 +20,10 @@ use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
-/// What all of them begin with: busybox and its names.
+/// The start of every Dockerfile, which installs busybox and its applets.
 const BEGIN: &str = "FROM scratch AS base\nCOPY busybox /bin/busybox\nRUN [\"/bin/busybox\", \"--install\", \"-s\", \"/bin\"]\n";
 
-/// A host that builds images from one folder.
+/// A builder with one context directory.
 struct Host {
     context: TempDir,
     _store: TempDir,
@@ -45,7 +45,7 @@ impl Host {
         }
     }
 
-    /// What follows on [`BEGIN`].
+    /// Returns a request that runs `steps` after [`BASE_STAGE`].
     fn order(&self, steps: &str) -> Order {
         Order {
             recipe: format!("{BEGIN}{steps}"),
@@ -60,7 +60,7 @@ impl Host {
         self.carry_out(Order { secrets: secrets.collect(), ..self.order(steps) }).await
     }
 
-    /// Gives what was said too.
+    /// Runs a build and returns its result and output.
     async fn carry_out(&self, order: Order) -> (Result<Image, BuildError>, String) {
         let (say, mut said) = mpsc::channel::<Event>(16);
         let listen = async {
@@ -75,11 +75,11 @@ impl Host {
         tokio::join!(self.builder.build(&order, say), listen)
     }
 
-    /// The files that the last steps made, with what is in them.
+    /// Builds `steps` and returns the files that they created, with their contents.
     async fn made(&self, steps: &str, secrets: &[(&str, &str)]) -> BTreeMap<String, String> {
         let (built, said) = self.build(steps, secrets).await;
         let image = built.unwrap_or_else(|error| panic!("{error}\n{said}"));
-        // Two layers are those of the beginning.
+        // Skip the two layers of the base stage.
         image.layers[2..].iter().flat_map(|layer| below(layer, "")).collect()
     }
 }
@@ -116,7 +116,7 @@ async fn a_cache_outlives_the_build_and_is_in_no_layer() {
     assert_eq!(host.made(filled, &[]).await, files([("n", "5\n")]));
 }
 
-/// Each of them would wait for the other if they took their caches as they stand.
+/// The commands would deadlock if they locked their caches in the order written.
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_that_lock_the_same_caches_do_not_wait_for_each_other() {
     let host = Host::new("sb");
@@ -142,7 +142,7 @@ async fn a_secret_is_where_it_was_asked_for_and_nowhere_else() {
     let image = built.unwrap();
     assert_eq!(below(image.layers.last().unwrap(), ""), [("n".to_owned(), "1\n".to_owned())]);
     assert!(said.contains("***") && !said.contains("horse") && !said.contains("battery"), "{said}");
-    // Neither what the image says nor anything that the store keeps has it.
+    // The secret appears neither in the image configuration nor anywhere else in the store.
     let found = std::process::Command::new("grep").args(["-r", "correct horse"]).arg(host._store.path()).output().unwrap();
     assert_eq!(String::from_utf8(found.stdout).unwrap(), "");
 }
@@ -155,7 +155,7 @@ async fn what_is_written_to_lent_files_is_lost() {
                  cat /etc/x/f > /n && echo 2 > /w/f && cp /bin/busybox /w/t || cat /w/f >> /n\n";
     assert_eq!(host.made(steps, &[]).await, files([("n", "f\n2\n")]));
     assert_eq!(fs::read_to_string(host.context.path().join("f")).unwrap(), "f\n");
-    // A link in the context leads nowhere else.
+    // A symlink in the context cannot escape it.
     std::os::unix::fs::symlink("/etc/passwd", host.context.path().join("l")).unwrap();
     let (built, _) = host.build("RUN --mount=source=l,target=/l cat /l\n", &[]).await;
     assert!(built.is_err());
@@ -183,7 +183,7 @@ async fn archives_are_unpacked_whatever_packs_them() {
     assert_eq!(made, files([f("a/f"), f("gz/f"), f("bz/f"), f("x/f"), f("zst/f"), f("plain/f"), ("magic", " 1f 8b\n")]));
 }
 
-/// An archive that leads out of the folder by a link or by a name.
+/// Archives that try to escape the destination through a symlink or a `..` path.
 #[tokio::test(flavor = "multi_thread")]
 async fn hostile_archives_stay_inside() {
     let host = Host::new("sf");
@@ -218,7 +218,7 @@ async fn hostile_archives_stay_inside() {
     tar.append(&header, std::io::empty()).unwrap();
     fs::write(host.context.path().join("a.tar"), tar.into_inner().unwrap()).unwrap();
     let (built, _) = host.build("ADD a.tar /t/\n", &[]).await;
-    assert!(built.unwrap_err().to_string().contains("leads out of the folder"));
+    assert!(built.unwrap_err().to_string().contains("outside the destination directory"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -235,11 +235,11 @@ async fn files_can_be_left_out_and_keep_their_folders() {
     assert_eq!(made, files([("x/a/one.txt", "2"), ("x/b/c/two.txt", "3"), ("x/b/keep.log", "4"), ("y/a/one.txt", "2")]));
     for (step, why) in [
         ("COPY --chown=nobody-here p /x/", "nobody-here"),
-        ("COPY --unpack=false p /x/", "COPY has no flag --unpack"),
-        ("ADD --checksum=sha256:00 p /x/", "--checksum is for what is fetched"),
+        ("COPY --unpack=false p /x/", "COPY does not support the flag --unpack"),
+        ("ADD --checksum=sha256:00 p /x/", "--checksum applies only to remote sources"),
         ("COPY --parents=maybe p /x/", "true or false"),
-        ("RUN --mount=source=q,target=/q true", "q is not there, or .dockerignore leaves it out"),
-        ("FROM base\nCOPY --from=base /q /", "/q is not there"),
+        ("RUN --mount=source=q,target=/q true", "q does not exist in the build context, or is excluded by .dockerignore"),
+        ("FROM base\nCOPY --from=base /q /", "/q does not exist"),
         ("FROM a.invalid/b", "image a.invalid/b"),
     ] {
         let (built, _) = host.build(&format!("{step}\n"), &[]).await;
@@ -282,7 +282,7 @@ async fn commands_reach_and_use_what_they_may() {
     host.build(hungry, &[]).await.0.unwrap();
 }
 
-/// Files that say that they are larger than any disk, and folders of the system that are links.
+/// Sparse files that claim to be larger than any disk.
 #[tokio::test(flavor = "multi_thread")]
 async fn hostile_files_cost_nothing() {
     let host = Host::new("sj");
@@ -294,7 +294,8 @@ async fn hostile_files_cost_nothing() {
     }
 }
 
-/// Where the folders of the system are links out of the image, nothing is written there, and a command runs or is refused in words.
+/// If system directories are symlinks out of the image, nothing is written there, and the command
+/// either runs or fails with a clear error.
 #[tokio::test(flavor = "multi_thread")]
 async fn links_in_place_of_system_folders_lead_nowhere() {
     let host = Host::new("sl");
@@ -310,12 +311,12 @@ async fn links_in_place_of_system_folders_lead_nowhere() {
         assert_eq!(fs::read_dir(out.path()).unwrap().count(), 0, "{name}: {built:?} {said}");
         match built {
             Ok(_) => assert!(runs, "{name}"),
-            Err(error) => assert!(!runs && error.to_string().contains("is no plain folder"), "{name}: {error}"),
+            Err(error) => assert!(!runs && error.to_string().contains("invalid image: /"), "{name}: {error}"),
         }
     }
 }
 
-/// What comes from elsewhere: a file, and a repository with a tag and a folder.
+/// Remote sources: a file, and a repository with a tag and a subdirectory.
 #[tokio::test(flavor = "multi_thread")]
 async fn files_and_repositories_are_fetched() {
     let host = Host::new("sk");
@@ -359,7 +360,8 @@ async fn files_and_repositories_are_fetched() {
     assert!(host.build(&missing, &[]).await.0.unwrap_err().to_string().contains("v9"));
 }
 
-/// A file is not fetched again when its checksum or its server says that it is the same, and what follows is not done again either.
+/// A file is not downloaded again if its checksum or ETag is unchanged, and the following steps
+/// stay cached.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_the_same_elsewhere_does_not_come_again() {
     let host = Host::new("sv");
@@ -371,7 +373,8 @@ async fn what_is_the_same_elsewhere_does_not_come_again() {
         for client in server.incoming() {
             let (mut client, version) = (client.unwrap(), counts.0.fetch_add(1, Ordering::SeqCst) / 2);
             let _ = client.read(&mut [0; 4096]);
-            // More than a connection holds: it goes only to who reads it.
+            // The body exceeds the socket buffers, so the write completes only if the client reads
+            // it.
             let text = version.to_string().repeat(16 << 20);
             let head = format!("HTTP/1.1 200 OK\r\nConnection: close\r\nETag: \"{version}\"\r\nContent-Length: {}\r\n\r\n", text.len());
             if client.write_all(head.as_bytes()).and_then(|()| client.write_all(text.as_bytes())).is_ok() {
@@ -392,10 +395,11 @@ async fn what_is_the_same_elsewhere_does_not_come_again() {
     let digest = Sha256::digest("2".repeat(16 << 20)).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let steps = format!("ADD --checksum=sha256:{digest} http://{web}/a /a\n");
     assert_eq!(host.build(&steps, &[]).await.0.unwrap().layers, host.build(&steps, &[]).await.0.unwrap().layers);
-    assert_eq!(asked.load(Ordering::SeqCst), 5, "a checksum says all: nobody is asked");
+    assert_eq!(asked.load(Ordering::SeqCst), 5, "with a checksum, a cached file needs no request");
 }
 
-/// Files that know nothing of those below them come alike everywhere, but what is done after that sees all.
+/// A `COPY --link` layer is independent of the layers below it, but later steps depend on all of
+/// them.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_follows_on_a_linked_copy_depends_on_all_files() {
     let host = Host::new("sl");
@@ -407,7 +411,7 @@ async fn what_follows_on_a_linked_copy_depends_on_all_files() {
     }
 }
 
-/// Answers every request with one text, from a port of its own.
+/// Starts a server on a free port that responds to every request with `text`.
 fn serve(text: &'static str) -> SocketAddr {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = server.local_addr().unwrap();

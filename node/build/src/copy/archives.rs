@@ -1,4 +1,4 @@
-//! Archives that ADD unpacks: known by what is in them, packed in any of the usual ways.
+//! Extracts archives for `ADD`. They are detected by content and may use any common compression.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -11,16 +11,16 @@ use rustix::fs::{FileType, Stat};
 use crate::place::{Owner, path_of};
 use crate::room::room;
 
-/// A tar says what its first file is called within so many bytes.
+/// The maximum number of bytes read to detect a tar archive.
 const BEGIN: u64 = 1 << 20;
 
-/// Whether a file is a tar, packed or not.
+/// Returns whether a file is a tar archive, compressed or not.
 pub(super) fn is_one(file: &OwnedFd, what: &Stat) -> bool {
     let is_tar = || Ok::<_, io::Error>(archive::is_archive(uncompressed(File::open(path_of(file))?)?.take(BEGIN)));
     FileType::from_raw_mode(what.st_mode) == FileType::RegularFile && is_tar().unwrap_or_default()
 }
 
-/// Puts its files into a folder. They keep their owners, unless somebody else is to have them.
+/// Extracts an archive into a directory. Files keep their owners unless `owner` is given.
 pub(super) fn unpack(file: &OwnedFd, folder: &OwnedFd, owner: Option<Owner>) -> io::Result<()> {
     let (tar, into) = (uncompressed(File::open(path_of(file))?)?, path_of(folder));
     archive::unpack_into(tar, &into, owner.map(|owner| (owner.uid, owner.gid)), room(&into)?)

@@ -1,5 +1,5 @@
-//! What the files of an instruction are, as a digest: the same files need not be copied again. Never when they were written, and of a user's files not
-//! whose they are.
+//! Computes the digest of the files that an instruction copies, for the build cache. Modification
+//! times never count, and neither do the owners of context files.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -17,11 +17,12 @@ use crate::digests::{Content, Digests};
 use crate::fetch::{FETCHED, is_fetched};
 use crate::place::{names, path_of};
 
-/// What counts of files.
+/// Feeds the cache-relevant attributes of files into a digest.
 struct Reader<'a> {
-    /// What is known of the files already. Those of stages and images are seen once.
+    /// The digest cache. It is not used for stages and images, whose files are read only once.
     known: Option<&'a Digests>,
-    /// The digest of the Dockerfile. Where a folder brings it along it does not count: a comment in it changes no program.
+    /// The digest of the Dockerfile. Its content is ignored when it is copied as part of a
+    /// directory, so that editing a comment does not invalidate the cache.
     recipe: Option<[u8; 32]>,
     has_owners: bool,
     has_modes: bool,
@@ -29,7 +30,8 @@ struct Reader<'a> {
 }
 
 impl From {
-    /// The digest of what an instruction copies. What is not there has one too: the copy says what is wrong.
+    /// Returns the digest of the files that an instruction copies. Missing files get a digest too;
+    /// the copy itself reports the error.
     pub(crate) fn digest(&self, copy: &Copy, recipe: &str, known: &Digests) -> Result<String, String> {
         let has_owners = self.keeps_owners && copy.owner.is_none();
         let mut listing = Listing::default();
@@ -39,12 +41,12 @@ impl From {
         self.listed(&copy.sources, recipe, (has_owners, !copy.sets_modes()), (known, listing))
     }
 
-    /// The digest of all that is at a path.
+    /// Returns the digest of everything at a path.
     pub(crate) fn digest_at(&self, path: &str, known: &Digests) -> Result<String, String> {
         self.listed(&[path.to_owned()], "", (true, true), (known, Listing::default()))
     }
 
-    /// The folders that come along with a file.
+    /// Adds the parent directories that `--parents` copies with a file.
     fn above(&self, source: &str, path: &str, listing: &mut Listing) {
         let kept = from_pivot(source, path);
         for (end, _) in kept.match_indices('/') {
@@ -68,12 +70,12 @@ impl From {
         for source in sources {
             for path in self.found(source)? {
                 if is_fetched(&path) {
-                    // Only archives that were here are unpacked.
+                    // Mark downloaded files, because only local archives are extracted by default.
                     reader.listing.add(&Seen { path: FETCHED.as_bytes(), ..Seen::default() });
                 }
                 match self.place.open(&path, OFlags::PATH) {
                     Ok(file) => reader.named(&path, &file).map_err(|error| format!("{path}: {error}"))?,
-                    // Like nothing that was ever copied.
+                    // This cannot match the digest of any successful copy.
                     Err(_) => reader.listing.add(&Seen { path: path.as_bytes(), content: b"missing", ..Seen::default() }),
                 }
             }
@@ -83,7 +85,7 @@ impl From {
 }
 
 impl Reader<'_> {
-    /// The folder itself does not count, only what is in it.
+    /// Adds a source. For a directory, only its contents count.
     fn named(&mut self, path: &str, file: impl AsFd) -> io::Result<()> {
         let what = fstat(&file)?;
         let name = path.rsplit('/').next().unwrap_or_default();
@@ -129,7 +131,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Reads a file, unless that was done before.
+    /// Returns a file's digest, from the cache if possible.
     fn content(&self, what: &Stat, open: impl FnOnce() -> io::Result<File>) -> io::Result<Content> {
         if let Some(content) = self.known.and_then(|known| known.get(what)) {
             return Ok(content);
@@ -148,7 +150,7 @@ impl Reader<'_> {
     }
 }
 
-/// The digest of a file's content, and its further rights.
+/// Reads a file and returns its content digest and capabilities.
 fn read(mut file: File) -> io::Result<Content> {
     check_size(file.metadata()?.len())?;
     let mut hash = Sha256::new();

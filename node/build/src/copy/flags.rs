@@ -1,18 +1,18 @@
-//! The flags of COPY and ADD, but for owner and mode.
+//! Parses the flags of `COPY` and `ADD`, except for `--chown` and `--chmod`.
 
 use cluster_dockerfile::{Copy, Ignored};
 
 use crate::fetch::{FETCHED, is_fetched};
 
-/// Flags of both, and those of ADD alone.
+/// The flags that both instructions accept.
 const KNOWN: [&str; 6] = ["from", "chown", "chmod", "link", "parents", "exclude"];
 const OF_ADD: [&str; 3] = ["unpack", "checksum", "keep-git-dir"];
 
-/// See the module.
+/// The parsed flags of one instruction.
 pub(super) struct Flags {
-    /// Files keep the folders above them.
+    /// Whether to preserve the parent directories of the sources (`--parents`).
     pub(super) has_parents: bool,
-    /// What stays behind, by the path from what was named on.
+    /// The `--exclude` patterns, relative to the source.
     pub(super) excluded: Ignored,
     is_add: bool,
     unpack: Option<bool>,
@@ -23,16 +23,16 @@ impl Flags {
         let transfer = &copy.transfer;
         let is_known = |flag: &str| KNOWN.contains(&flag) || transfer.is_add && OF_ADD.contains(&flag);
         if let Some((flag, _)) = transfer.flags.iter().find(|(flag, _)| !is_known(flag)) {
-            return Err(format!("{} has no flag --{flag}", if transfer.is_add { "ADD" } else { "COPY" }));
+            return Err(format!("{} does not support the flag --{flag}", if transfer.is_add { "ADD" } else { "COPY" }));
         }
         let all = |name: &'static str| transfer.flags.iter().filter(move |(flag, _)| flag == name).map(|(_, value)| value.as_str());
         let switch = |name| match all(name).next_back() {
             None => Ok(None),
             Some("true") => Ok(Some(true)),
             Some("false") => Ok(Some(false)),
-            Some(other) => Err(format!("--{name}={other}: it is true or false")),
+            Some(other) => Err(format!("invalid flag --{name}={other}: must be true or false")),
         };
-        // What was fetched for one source is no part of another.
+        // Downloads must not be copied as part of another source.
         let excluded: Vec<&str> = all("exclude").chain([FETCHED]).collect();
         Ok(Self {
             has_parents: switch("parents")?.unwrap_or_default(),
@@ -42,7 +42,8 @@ impl Flags {
         })
     }
 
-    /// Whether an archive is to be unpacked. One that was fetched stays as it is, unless that is asked for.
+    /// Returns whether to extract an archive. Downloaded archives are extracted only with
+    /// `--unpack`.
     pub(super) fn unpacks(&self, path: &str) -> bool {
         self.is_add && self.unpack.unwrap_or(!is_fetched(path))
     }

@@ -1,15 +1,15 @@
-//! `--chmod`: a mode in digits, or what changes of it.
+//! Parses and applies `--chmod` values, in octal or symbolic notation.
 
-/// What becomes of a file's mode.
+/// A change to a file's mode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Change {
-    /// `644`
+    /// An absolute mode, such as `644`.
     To(u32),
-    /// `u=rwX,go=rX`
+    /// Symbolic clauses, such as `u=rwX,go=rX`.
     Steps(Vec<Step>),
 }
 
-/// `go=rX`: who, how, and which rights.
+/// One symbolic clause, such as `go=rX`: user classes, an operator and permissions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Step {
     who: String,
@@ -20,7 +20,7 @@ pub(super) struct Step {
 impl Change {
     pub(super) fn read(text: &str) -> Result<Self, String> {
         if let Ok(mode) = u32::from_str_radix(text, 8) {
-            return if mode <= 0o7777 { Ok(Self::To(mode)) } else { Err(format!("{text} is no mode")) };
+            return if mode <= 0o7777 { Ok(Self::To(mode)) } else { Err(format!("invalid mode {text}: must be at most 7777")) };
         }
         let step = |text: &str| {
             let place = text.find(['=', '+', '-'])?;
@@ -29,7 +29,7 @@ impl Change {
             is_known.then(|| Step { who: if who.is_empty() { "a" } else { who }.to_owned(), how, rights: rights.to_owned() })
         };
         let steps: Option<Vec<Step>> = text.split(',').map(step).collect();
-        steps.map(Self::Steps).ok_or_else(|| format!("{text} is no mode: write it like 755 or u=rwX,go=rX"))
+        steps.map(Self::Steps).ok_or_else(|| format!("invalid mode {text}: use a form such as 755 or u=rwX,go=rX"))
     }
 
     pub(super) fn apply(&self, mode: u32, is_folder: bool) -> u32 {

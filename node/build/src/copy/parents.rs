@@ -1,4 +1,5 @@
-//! `COPY --parents`: files come with the folders that they are in, from the source's `/./` on if it has one.
+//! Implements `COPY --parents`, which preserves the parent directories of files. If the source
+//! contains `/./`, only the directories after it are kept.
 
 use std::os::fd::OwnedFd;
 
@@ -7,20 +8,21 @@ use rustix::fs::{Mode, OFlags, fchmod, fstat};
 use super::{Copier, From, parts};
 use crate::place::{Place, own};
 
-/// The folders that a file is in, and comes into.
+/// The source and destination directories of a file.
 pub(super) struct Folders {
     pub(super) source: OwnedFd,
     pub(super) target: OwnedFd,
 }
 
-/// The part of a path that is kept, where a source has found it.
+/// Returns the part of `path`, a match of `source`, that is preserved.
 pub(super) fn from_pivot<'a>(source: &str, path: &'a str) -> &'a str {
     let dropped = source.trim_start_matches("./").split_once("/./").map_or(0, |(before, _)| parts(before).len());
     let path = path.trim_start_matches('/');
     path.match_indices('/').nth(dropped.wrapping_sub(1)).map_or(path, |(place, _)| &path[place + 1..])
 }
 
-/// Makes the folders that lead to a path, like those of the source. Gives the last ones, and what is to be copied from one into the other.
+/// Creates the parent directories of a path with the owners and modes of the source's. Returns the
+/// innermost pair and the name of the entry to copy.
 pub(super) fn lead<'a>(
     from: &From,
     to: &Place,

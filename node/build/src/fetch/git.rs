@@ -1,4 +1,4 @@
-//! Fetches a git repository with the host's `git`, which knows all protocols and forms.
+//! Fetches git repositories with the host's `git`, which supports all protocols and URL forms.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -8,12 +8,12 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-/// How long all of it may take.
+/// The timeout of one git command.
 const PATIENCE: Duration = Duration::from_secs(1800);
-/// What git may speak. Not the paths of this host.
+/// The allowed protocols. `file` is excluded so that a build cannot read the host's paths.
 const PROTOCOLS: &str = "git:http:https:ssh";
 
-/// `URL#REFERENCE:FOLDER`
+/// A git source of the form `URL#REFERENCE:DIRECTORY`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Source {
     url: String,
@@ -21,12 +21,12 @@ pub(super) struct Source {
     folder: String,
 }
 
-/// A process with all that it has started: they end together.
+/// Kills a child's whole process group when dropped.
 struct Group(Child);
 
 impl Drop for Group {
     fn drop(&mut self) {
-        // It has a number until somebody has waited for it.
+        // The child has an ID until it has been reaped.
         if let Some(pid) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
             let _ = kill_process_group(pid, Signal::KILL);
         }
@@ -34,7 +34,7 @@ impl Drop for Group {
 }
 
 impl Source {
-    /// Whether a source is a repository: by its scheme, or because its path ends in `.git`.
+    /// Parses a source if it is a repository, which is recognized by its scheme or a `.git` suffix.
     pub(super) fn read(source: &str) -> Option<Self> {
         let (url, fragment) = source.split_once('#').unwrap_or((source, ""));
         let is_git = ["git://", "ssh://", "git@"].into_iter().any(|begin| url.starts_with(begin));
@@ -44,19 +44,21 @@ impl Source {
         (is_git || is_web).then(|| Self { url: url.to_owned(), reference, folder: folder.trim_matches('/').to_owned() })
     }
 
-    /// Fetches it into a folder. Gives the path there of what was asked for.
+    /// Fetches the repository into a directory. Returns the relative path of the requested
+    /// subdirectory.
     pub(super) async fn fetch(&self, checksum: Option<&str>, keeps_git: bool, into: &Path) -> Result<String, String> {
         let place = into.join("repository");
         let wanted = self.reference.as_deref().unwrap_or("HEAD");
         if wanted.starts_with('-') {
-            return Err(format!("{wanted} is no branch, tag or commit"));
+            return Err(format!("invalid branch, tag or commit {wanted}"));
         }
         git(into, &["init", "--quiet", "repository"]).await?;
         git(&place, &["remote", "add", "origin", &self.url]).await?;
         let quick = git(&place, &["fetch", "--quiet", "--depth=1", "--no-tags", "origin", wanted]).await;
         let found = match quick {
             Ok(_) => "FETCH_HEAD".to_owned(),
-            // Servers give whole commits by their full number alone.
+            // Servers only accept full commit hashes, so fetch everything to resolve an abbreviated
+            // one.
             Err(why) if wanted.len() >= 4 && wanted.bytes().all(|digit| digit.is_ascii_hexdigit()) => {
                 git(&place, &["fetch", "--quiet", "--tags", "origin", "+refs/heads/*:refs/remotes/origin/*"]).await.map_err(|_| why)?;
                 wanted.to_owned()
@@ -67,7 +69,7 @@ impl Source {
         git(&place, &["submodule", "--quiet", "update", "--init", "--recursive", "--depth=1"]).await?;
         let commit = git(&place, &["rev-parse", "HEAD"]).await?;
         if let Some(checksum) = checksum.filter(|checksum| !commit.starts_with(checksum)) {
-            return Err(format!("{}: {wanted} is commit {commit}, and not {checksum} as --checksum says", self.url));
+            return Err(format!("{}: {wanted} is commit {commit}, which does not match --checksum {checksum}", self.url));
         }
         let time = git(&place, &["log", "-1", "--format=%ct"]).await?.parse().unwrap_or_default();
         let failed = |error: std::io::Error| format!("{}: {error}", self.url);
@@ -79,7 +81,8 @@ impl Source {
     }
 }
 
-/// Runs git in a folder, for what it says. It asks nobody anything, and knows nothing of this host's settings.
+/// Runs git in a directory and returns its output. Prompts are disabled and the host's git
+/// configuration is ignored.
 async fn git(folder: &Path, arguments: &[&str]) -> Result<String, String> {
     let mut command = Command::new("git");
     command.args(["-c", "core.hooksPath=/dev/null", "-c", "http.lowSpeedLimit=1000", "-c", "http.lowSpeedTime=60"]).args(arguments);
@@ -95,12 +98,12 @@ async fn git(folder: &Path, arguments: &[&str]) -> Result<String, String> {
         command.env(name, value);
     }
     let mut group = Group(command.spawn().map_err(|error| match error.kind() {
-        std::io::ErrorKind::NotFound => "ADD of a repository needs the program git on this host: install its package `git`".to_owned(),
-        _ => format!("git cannot be started: {error}"),
+        std::io::ErrorKind::NotFound => "ADD of a git repository requires git on this host: install the package `git`".to_owned(),
+        _ => format!("cannot start git: {error}"),
     })?);
     let (output, errors) = (group.0.stdout.take(), group.0.stderr.take());
     let all = async { tokio::join!(text(output), text(errors), group.0.wait()) };
-    let (output, errors, ended) = timeout(PATIENCE, all).await.map_err(|_| "git takes too long".to_owned())?;
+    let (output, errors, ended) = timeout(PATIENCE, all).await.map_err(|_| "git timed out".to_owned())?;
     match ended {
         Ok(code) if code.success() => Ok(output.trim().to_owned()),
         Ok(_) => Err(format!("git {}: {}", arguments.first().unwrap_or(&""), errors.trim())),
@@ -112,7 +115,7 @@ async fn text(stream: Option<impl tokio::io::AsyncRead + Unpin>) -> String {
     use tokio::io::AsyncReadExt as _;
     let mut bytes = Vec::new();
     if let Some(stream) = stream {
-        // What is cut off is still the best there is.
+        // Partial output is better than none.
         let _ = stream.take(1 << 16).read_to_end(&mut bytes).await;
     }
     String::from_utf8_lossy(&bytes).into_owned()

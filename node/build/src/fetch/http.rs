@@ -1,4 +1,5 @@
-//! Fetches a file by its URL. A server that is silent, slow, or sends without end is given up.
+//! Downloads a file by URL. The download is aborted if the server stalls, is too slow, or sends too
+//! much.
 
 use std::fs::{File, Permissions};
 use std::io::Write as _;
@@ -15,16 +16,16 @@ use tokio::time::{Instant, timeout};
 
 use crate::room::room;
 
-/// Time to reach a server.
+/// The timeout for connecting to a server.
 const CONNECT: Duration = Duration::from_secs(15);
-/// Longest silence.
+/// The maximum time without receiving data.
 const SILENCE: Duration = Duration::from_secs(60);
-/// Bytes a second below which a server is given up, after a first silence's time.
+/// The minimum average download rate, after a grace period of `READ_TIMEOUT`.
 const SLOWEST: u64 = 1024;
-/// Redirects in a row.
+/// The maximum number of consecutive redirects.
 const REDIRECTS: usize = 10;
 
-/// A file somewhere else. Its server is asked when that is needed, and once.
+/// A file on an HTTP server. The request is sent when first needed, and only once.
 pub(super) struct Remote {
     url: Url,
     silence: Duration,
@@ -36,7 +37,8 @@ impl Remote {
         Self { url, silence: SILENCE, answer: None }
     }
 
-    /// Names what would come: by its checksum, or else by what the server says of it before it sends it. None when it says nothing.
+    /// Identifies the file's version by its checksum, or else by the response headers. Returns
+    /// `None` if they have no validator.
     pub(super) async fn version(&mut self, checksum: Option<&str>) -> Result<Option<String>, String> {
         if let Some(checksum) = checksum {
             return Ok(Some(format!("{} is sha256:{}", self.url, expected(checksum)?)));
@@ -46,16 +48,17 @@ impl Remote {
             None => self.ask().await?,
         };
         let said = |name: HeaderName| answer.headers().get(name)?.to_str().ok().map(str::to_owned);
-        // The size too: a server may know only the second in which a file was written.
+        // Include the size, because `Last-Modified` has a resolution of one second.
         let version = said(ETAG).or_else(|| Some(format!("{} {}", said(LAST_MODIFIED)?, said(CONTENT_LENGTH)?)));
         self.answer = Some(answer);
         Ok(version.map(|version| format!("{} was {version}", self.url)))
     }
 
-    /// Fetches it into a folder, and gives its name. Only its owner may read it, and it is as old as the server says.
+    /// Downloads the file into a directory and returns its name. The file gets mode 0600 and the
+    /// server's modification time.
     pub(super) async fn fetch(mut self, checksum: Option<&str>, into: &Path) -> Result<String, String> {
         let name = self.url.path_segments().and_then(|mut parts| parts.next_back()).filter(|name| !name.is_empty());
-        let name = name.ok_or_else(|| format!("{} names no file", shown(&self.url)))?.to_owned();
+        let name = name.ok_or_else(|| format!("the URL {} has no file name", shown(&self.url)))?.to_owned();
         let wanted = checksum.map(expected).transpose()?;
         let mut answer = match self.answer.take() {
             Some(answer) => answer,
@@ -65,7 +68,7 @@ impl Remote {
         let path = into.join(&name);
         let found = save(&mut answer, &path, self.silence).await.map_err(|why| self.failed(&why))?;
         if let Some(wanted) = wanted.filter(|wanted| *wanted != found) {
-            return Err(format!("{} is not what --checksum says: its digest is sha256:{found}, and not sha256:{wanted}", shown(&self.url)));
+            return Err(format!("{} does not match --checksum: its digest is sha256:{found}, expected sha256:{wanted}", shown(&self.url)));
         }
         let dated = std::fs::set_permissions(&path, Permissions::from_mode(0o600));
         let dated = dated.and_then(|()| super::date(&path, changed.map_or(0, |time| time.as_second())));
@@ -80,24 +83,24 @@ impl Remote {
         let answer = client.get(self.url.clone()).send().await.map_err(|error| self.failed(&cause(error)))?;
         match answer.status() {
             status if status.is_success() => Ok(answer),
-            status => Err(self.failed(&format!("the server says {status}"))),
+            status => Err(self.failed(&format!("the server responded with {status}"))),
         }
     }
 
     fn failed(&self, why: &str) -> String {
-        format!("{} cannot be fetched: {why}", shown(&self.url))
+        format!("cannot download {}: {why}", shown(&self.url))
     }
 }
 
-/// Writes an answer into a file; its digest.
+/// Writes a response body to a file and returns its digest.
 async fn save(answer: &mut Response, path: &Path, silence: Duration) -> Result<String, String> {
     let mut file = File::create(path).map_err(|error| error.to_string())?;
     let room = room(path).map_err(|error| error.to_string())?;
     let (mut hash, mut size, begin) = (Sha256::new(), 0, Instant::now());
-    while let Some(piece) = timeout(silence, answer.chunk()).await.map_err(|_| "the server fell silent")?.map_err(cause)? {
+    while let Some(piece) = timeout(silence, answer.chunk()).await.map_err(|_| "timed out waiting for data from the server")?.map_err(cause)? {
         size += piece.len() as u64;
         if size > room {
-            return Err("it is larger than a layer may be, or than the disk has room for".to_owned());
+            return Err("the file is larger than the layer size limit or the free disk space".to_owned());
         }
         if begin.elapsed() > silence + Duration::from_secs(size / SLOWEST) {
             return Err("the server is too slow".to_owned());
@@ -111,18 +114,18 @@ async fn save(answer: &mut Response, path: &Path, silence: Duration) -> Result<S
 fn expected(checksum: &str) -> Result<String, String> {
     let digest = checksum.strip_prefix("sha256:").map(str::to_ascii_lowercase);
     let digest = digest.filter(|digest| digest.len() == 64 && digest.bytes().all(|digit| digit.is_ascii_hexdigit()));
-    digest.ok_or_else(|| format!("--checksum={checksum}: write sha256: and 64 digits"))
+    digest.ok_or_else(|| format!("invalid --checksum={checksum}: must be sha256: followed by 64 hexadecimal digits"))
 }
 
-/// Without the password that may stand in it.
+/// Formats a URL without its password.
 fn shown(url: &Url) -> String {
     let mut url = url.clone();
-    // It only fails where there can be none.
+    // This fails only for URLs that cannot have a password.
     let _ = url.set_password(None);
     url.to_string()
 }
 
-/// The innermost cause says most.
+/// Returns the innermost cause, which is the most specific.
 fn cause(error: reqwest::Error) -> String {
     let error = error.without_url();
     let mut cause: &dyn std::error::Error = &error;
@@ -139,7 +142,7 @@ mod tests {
 
     use super::*;
 
-    /// Asks a server that begins with `head` and then sends one byte after the other, without end.
+    /// Downloads from a server that sends `head` and then one byte at a time forever.
     async fn fetch_from(head: &'static str, silence: Duration) -> Result<String, String> {
         let (server, into) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), tempfile::tempdir().unwrap());
         let url = format!("http://{}/f", server.local_addr().unwrap()).parse().unwrap();

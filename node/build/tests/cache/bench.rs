@@ -1,4 +1,4 @@
-//! A store with a small image and a folder to build from, and what came of each step.
+//! The fixture for cache tests: a store with a small base image, and a context directory.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,7 +16,7 @@ pub(crate) struct Bench {
     pub(crate) folder: TempDir,
 }
 
-/// A step's title, and whether it was found done.
+/// The title of each step, and whether it was cached.
 pub(crate) type Steps = Vec<(String, bool)>;
 
 impl Bench {
@@ -36,7 +36,7 @@ impl Bench {
         bench
     }
 
-    /// As after a restart.
+    /// Reopens the store, as after a restart.
     pub(crate) fn reopen(self) -> Self {
         let Self { builder: before, folder } = self;
         drop(before);

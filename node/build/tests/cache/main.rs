@@ -1,7 +1,8 @@
-//! What a build does again after a change, and what it finds done. The rows are those that were measured with docker's builder, but for two where it does
-//! more than it must: a mode that `--chmod` overrides, and a comment in a Dockerfile that is copied with its folder.
+//! Tests which changes invalidate the build cache. The expectations were measured with Docker's
+//! builder, except for two cases that it rebuilds unnecessarily: a mode that `--chmod` overrides,
+//! and a comment in a Dockerfile that is copied with its directory.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests: what goes wrong ends the test")]
+#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod bench;
 mod sharing;

@@ -1,4 +1,4 @@
-//! What outlives a build, and what several share.
+//! Tests cache persistence, eviction and sharing between concurrent builds.
 
 use std::fs;
 use std::path::Path;
@@ -28,7 +28,7 @@ async fn the_same_again_is_the_same_image_also_after_a_restart() {
     let (other, steps) = bench.make(Order { no_cache: true, ..bench.order(recipe) }).await.unwrap();
     assert_eq!(found(&steps), [false, false]);
     assert_ne!(other.id, first.id);
-    assert_eq!(bench.build(recipe).await.0.id, other.id, "what was made last counts");
+    assert_eq!(bench.build(recipe).await.0.id, other.id, "the most recent result is cached");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -54,7 +54,7 @@ async fn what_a_failed_build_did_is_not_done_again() {
     assert_eq!(found(&bench.build("FROM base\nRUN echo a\nRUN echo c").await.1), [true, false]);
 }
 
-/// Each build leaves a megabyte that no image has, and there is room for three.
+/// Each build leaves 1 MiB that no image uses, and the cache has room for three.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_kept_has_a_cap_and_the_longest_unused_goes_first() {
     const PIECE: u64 = 1 << 20;
@@ -65,7 +65,7 @@ async fn what_is_kept_has_a_cap_and_the_longest_unused_goes_first() {
     let (before, step) = (folders(), |number: usize| format!("FROM base\nRUN busybox head -c {PIECE} /dev/urandom >/{number}\n"));
     for number in 0..6 {
         bench.make(bench.order(&format!("{}RUN exit 1", step(number)))).await.unwrap_err();
-        // The first one is used again and again.
+        // Keep using the first entry.
         bench.make(bench.order(&format!("{}RUN exit 1", step(0)))).await.unwrap_err();
         let kept = images.bytes() - base;
         assert!(kept <= cap && folders() - before == usize::try_from(kept / PIECE).unwrap(), "{kept} after {number}");
@@ -74,7 +74,7 @@ async fn what_is_kept_has_a_cap_and_the_longest_unused_goes_first() {
     for (number, is_kept) in [(0, true), (5, true), (4, true), (1, false)] {
         assert_eq!(found(&bench.build(&step(number)).await.1), [is_kept], "{number}");
     }
-    // The images that were made of them keep theirs, beyond the cap; without them all of it goes.
+    // Layers used by images are kept beyond the limit. Pruning the images frees all of them.
     assert_eq!(images.bytes() - base, 4 * PIECE);
     assert_eq!(images.prune(false).await.unwrap().freed, 4 * PIECE);
     assert_eq!((images.bytes(), folders()), (base, before));
@@ -91,11 +91,11 @@ async fn equal_steps_at_the_same_time_are_done_once() {
     assert_eq!(both, [vec![false], vec![true]]);
 }
 
-/// Each of two stages waits for the other one to begin: they would never end one after the other.
+/// Each of two stages waits for the other to start, so they would never finish if run in sequence.
 #[tokio::test(flavor = "multi_thread")]
 async fn stages_run_at_the_same_time() {
     let bench = Bench::new().await;
-    // Each ends only when it has seen the other.
+    // Each command exits only after it has seen the other's file.
     let meet = |own: &str, other: &str| {
         format!(
             "RUN --mount=type=cache,target=/m echo >/m/{own}; for i in $(busybox seq 600); do [ -e /m/{other} ] && exit; busybox sleep 0.1; done; exit 1"
@@ -123,7 +123,8 @@ async fn with_a_time_of_its_own_an_image_is_the_same_everywhere() {
     assert_eq!(digests[0], digests[1]);
 }
 
-/// Other commands have all places, so a copy that knows its files has to wait, and they change.
+/// Other commands occupy all slots, so the copy waits after computing its key, and its file changes
+/// in the meantime.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_changes_before_it_is_copied_is_not_remembered_as_what_it_was() {
     let bench = Bench::new().await;

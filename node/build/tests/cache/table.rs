@@ -1,4 +1,4 @@
-//! One change, and whether the last step runs again.
+//! A table of single changes, and whether each makes the last step run again.
 
 use std::fs::{self, File, FileTimes, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use crate::bench::Bench;
 
-/// What is changed, in the files and in the Dockerfile.
+/// A description, a change to the context, and the Dockerfile steps before and after.
 type Row = (&'static str, fn(&Path), &'static str, &'static str);
 
 fn nothing(_: &Path) {}
@@ -84,7 +84,7 @@ const AGAIN: &[Row] = &[
     ),
 ];
 
-/// Whether the last step was found done after a change.
+/// Returns whether the last step is cached after a change.
 async fn is_found(bench: &Bench, (what, change, before, after): &Row) -> bool {
     let context = bench.context();
     fs::remove_dir_all(&context).unwrap();
