@@ -1,4 +1,5 @@
-//! A plain container: what was asked for, and how it is. It is kept on disk so, and read by later versions: a new field needs a default.
+//! The spec and state of a standalone container. They are stored on disk and read by later
+//! versions, so new fields need a default.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -12,7 +13,8 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{Health, PlainError, Restart};
 
-/// The 64 digits by which docker's clients know a container, be it a task's or a plain one.
+/// Returns the 64-digit ID under which Docker clients see a container, whether it is a task's or
+/// standalone.
 #[must_use]
 pub fn container_id(task: TaskId) -> String {
     digits(task.bits())
@@ -22,92 +24,94 @@ pub(crate) fn digits(bits: u128) -> String {
     format!("{:x}", Sha256::digest(bits.to_be_bytes()))
 }
 
-/// See the module.
+/// A container as the Docker API sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Container {
-    /// What the runtime knows it by.
+    /// The container's ID in the runtime.
     pub task: TaskId,
-    /// What people know it by: [`container_id`] of that.
+    /// The ID that users see: [`container_id`] of `task`.
     pub id: String,
-    /// When it was made, in nanoseconds since the epoch.
+    /// The creation time in nanoseconds since the epoch.
     pub created_ns: u64,
-    /// What was asked for.
+    /// The requested configuration.
     pub wish: Wish,
-    /// How it is.
+    /// The current state.
     pub state: State,
-    /// It is a task's: it can be looked at, entered and ended, and all else is its service's.
+    /// Whether the container belongs to a task. It can then be inspected, entered and stopped, but
+    /// its service controls everything else.
     #[serde(skip)]
     pub is_task: bool,
 }
 
-/// What a container is to be.
+/// The requested configuration of a standalone container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Wish {
-    /// Unique on its host.
+    /// The name, which is unique on the host.
     pub name: String,
-    /// Its image as it was named. The spec has the digest that this meant.
+    /// The image reference as given. `spec` has the digest that it resolved to.
     pub image: String,
-    /// The id of that image.
+    /// The image ID.
     pub image_id: String,
-    /// What runs. With `NetworkMode::Service` it names the id of the container whose network is shared.
+    /// The task spec to run. `NetworkMode::Service` holds the ID of the container whose network is
+    /// shared.
     pub spec: TaskSpec,
-    /// What no task has.
+    /// The settings that only standalone containers have.
     pub standalone: Standalone,
-    /// The ports that are opened on the host when it starts.
+    /// The ports to publish on the host when the container starts.
     pub ports: Vec<PublishedPort>,
-    /// Its networks.
+    /// The networks to attach to.
     pub endpoints: Vec<Endpoint>,
-    /// What happens when it ends.
+    /// The restart policy.
     pub restart: Restart,
-    /// It is removed when it ends.
+    /// Whether the container is removed when it exits.
     pub auto_remove: bool,
-    /// Its input ends with that of who was attached at its start.
+    /// Whether stdin is closed when the client attached at the start closes its input.
     pub input_once: bool,
-    /// Those of its volumes that were made for it without a name.
+    /// The names of the anonymous volumes created for the container.
     pub anonymous: Vec<String>,
-    /// The request in the front end's own words, to be given back.
+    /// The original API request, which is returned on inspection.
     pub given: Value,
 }
 
-/// A container in one network.
+/// A container's attachment to one network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoint {
-    /// Which.
+    /// The network's ID.
     pub network: NetworkId,
-    /// That network's name: it outlives the network, and leads to the next one that has it.
+    /// The network's name. If the network is recreated, the name identifies its replacement.
     pub name: String,
-    /// Further names of the container there.
+    /// Additional DNS names of the container in this network.
     pub aliases: Vec<String>,
-    /// Further names of other containers there: `NAME:ALIAS`.
+    /// Aliases for other containers in this network, as `NAME:ALIAS`.
     pub links: Vec<String>,
-    /// The address that it is to have.
+    /// The static IP address, if one was requested.
     pub fixed: Option<Ipv4Addr>,
 }
 
-/// Where a container is in its life.
+/// The lifecycle phase of a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Phase {
-    /// It has never run.
+    /// The container has never run.
     #[default]
     Created,
-    /// Its process runs.
+    /// The container is running.
     Running,
-    /// Its processes stand still.
+    /// The container's processes are frozen.
     Paused,
-    /// It has ended, and is to start again in a moment.
+    /// The container has exited and is waiting to be restarted.
     Restarting,
-    /// It has ended.
+    /// The container has exited.
     Exited,
-    /// It is being taken away.
+    /// The container is being removed.
     Removing,
-    /// It is gone. Only who waited for that sees it.
+    /// The container has been removed. Only clients that wait for the removal see this phase.
     Removed,
 }
 
 impl Phase {
-    /// Docker's word.
+    /// Returns Docker's name for the phase.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -120,82 +124,83 @@ impl Phase {
         }
     }
 
-    /// Whether it has a process.
+    /// Returns whether the container is running or paused.
     #[must_use]
     pub fn has_process(self) -> bool {
         matches!(self, Self::Running | Self::Paused)
     }
 
-    /// Whether it counts as running: it has a process, or is about to have the next one.
+    /// Returns whether the container is running, paused or restarting.
     #[must_use]
     pub fn is_up(self) -> bool {
         self.has_process() || self == Self::Restarting
     }
 }
 
-/// How a container is.
+/// The runtime state of a container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct State {
-    /// Where it is.
+    /// The lifecycle phase.
     pub phase: Phase,
-    /// Its first process, while it has one.
+    /// The PID of the main process, while there is one.
     pub pid: u32,
-    /// How it ended last.
+    /// The last exit code.
     pub code: i32,
-    /// Why its last start failed.
+    /// The error from the last failed start.
     pub error: String,
-    /// Whether it ended for want of memory.
+    /// Whether the container was OOM-killed.
     pub is_out_of_memory: bool,
-    /// When it started last, in nanoseconds since the epoch; zero is never.
+    /// The last start time in nanoseconds since the epoch, or zero if it never started.
     pub started_ns: u64,
-    /// When it ended last.
+    /// The last exit time in nanoseconds since the epoch.
     pub ended_ns: u64,
-    /// How often it has ended or failed to start.
+    /// The number of exits and failed starts.
     pub ends: u64,
-    /// How often its policy has started it since somebody did.
+    /// The number of automatic restarts since the last manual start.
     pub restarts: u64,
-    /// How long the last of these waited.
+    /// The backoff delay of the last automatic restart.
     pub delay: Duration,
-    /// Somebody has stopped it: its policy leaves it so.
+    /// Whether the container was stopped manually, which suspends its restart policy.
     pub is_stopped: bool,
-    /// What its check says, if it has one.
+    /// The health status, if the container has a health check.
     pub health: Option<Health>,
-    /// Its addresses, while it has a process. The first is that of its ports and its way out.
+    /// The addresses of a running container. The first is used for published ports and the default
+    /// route.
     pub addresses: Vec<TaskAddress>,
-    /// Its open ports, with their real numbers.
+    /// The published ports, with the port numbers actually assigned.
     pub ports: Vec<PublishedPort>,
 }
 
 impl Container {
-    /// The first 12 digits of its id.
+    /// Returns the first 12 digits of the ID.
     #[must_use]
     pub fn short_id(&self) -> &str {
         self.id.get(..12).unwrap_or(&self.id)
     }
 
-    /// Its labels.
+    /// Returns the container's labels.
     #[must_use]
     pub fn labels(&self) -> &BTreeMap<String, String> {
         &self.wish.spec.container.labels
     }
 
-    /// Its address in a network, while it has one.
+    /// Returns the container's current address in a network.
     #[must_use]
     pub fn address(&self, network: NetworkId) -> Option<Ipv4Addr> {
         self.state.addresses.iter().find(|has| has.network == network).map(|has| has.address)
     }
 
-    /// Whether it mounts a volume.
+    /// Returns whether the container mounts a volume.
     #[must_use]
     pub fn uses(&self, volume: &str) -> bool {
         self.wish.spec.container.volumes().any(|mounted| mounted.name == volume)
     }
 
-    /// Refuses what needs processes that move.
+    /// Checks that the container is running and not paused.
     ///
     /// # Errors
-    /// When it has none.
+    /// Returns a conflict error otherwise.
     pub fn must_run(&self) -> Result<(), PlainError> {
         let trouble = match self.state.phase {
             Phase::Running => return Ok(()),
@@ -207,7 +212,7 @@ impl Container {
     }
 }
 
-/// Whether a text can name a container or a volume.
+/// Returns whether a string is a valid container or volume name.
 pub(crate) fn is_name(name: &str) -> bool {
     let is_plain = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "_.-".contains(letter));
     (2..=200).contains(&name.len()) && is_plain && name.starts_with(|letter: char| letter.is_ascii_alphanumeric())

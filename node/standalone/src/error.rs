@@ -1,24 +1,24 @@
-//! Why something was not done with a plain container, a network or a volume.
+//! The errors of operations on standalone containers and their networks and volumes.
 
 use cluster_network::NetworkError;
 use cluster_runtime::RuntimeError;
 
-/// See the module.
+/// An error from an operation on a standalone container, network or volume.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PlainError {
-    /// What was asked for cannot be.
+    /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// What was named does not exist.
+    /// The named object does not exist.
     #[error("{0}")]
     Missing(String),
-    /// It is not in the state for that, or its name is taken.
+    /// The object is in the wrong state, or its name is already in use.
     #[error("{0}")]
     Conflict(String),
-    /// A network does not allow it.
+    /// The operation is not allowed on this network.
     #[error("{0}")]
     Forbidden(String),
-    /// Something on the host failed.
+    /// An operation on the host failed.
     #[error("{0}")]
     Failed(String),
 }

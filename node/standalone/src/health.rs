@@ -1,44 +1,45 @@
-//! What the probes of a plain container say together, by docker's rules. Pure. Unlike a task, one that is unhealthy runs on, and may recover.
+//! Derives a standalone container's health from its probe results, by Docker's rules. Unlike a
+//! task, an unhealthy container keeps running and may recover. This module performs no I/O.
 
 use std::time::Duration;
 
 use cluster_types::{HealthCheck, HealthState};
 use serde::{Deserialize, Serialize};
 
-/// Probes that are remembered.
+/// The number of probe results that are kept.
 const KEPT: usize = 5;
 
-/// See the module.
+/// The health status of a standalone container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Health {
-    /// The verdict.
+    /// The current status.
     pub state: HealthState,
-    /// Failures in a row that count.
+    /// The number of consecutive failures, not counting those in the start period.
     pub failures: u32,
-    /// The last probes, the newest last.
+    /// The most recent probe results, oldest first.
     pub probes: Vec<Probe>,
 }
 
-/// One run of a check.
+/// The result of one health check run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probe {
-    /// When it began, in nanoseconds since the epoch.
+    /// The start time in nanoseconds since the epoch.
     pub began_ns: u64,
-    /// When it ended.
+    /// The end time in nanoseconds since the epoch.
     pub ended_ns: u64,
-    /// 0 is a pass; -1 took too long.
+    /// The exit code: 0 for success, -1 for a timeout.
     pub code: i32,
-    /// What it wrote.
+    /// The probe's output.
     pub output: String,
 }
 
 impl Health {
-    /// How long the next probe waits, in a container of this age.
+    /// Returns the delay before the next probe of a container that has run for `age`.
     pub(crate) fn pause(&self, check: &HealthCheck, age: Duration) -> Duration {
         if self.is_spared(check, age) { check.start_interval } else { check.interval }
     }
 
-    /// Takes in a probe that began at this age.
+    /// Records the result of a probe that started when the container had run for `age`.
     pub(crate) fn hear(&mut self, check: &HealthCheck, age: Duration, probe: Probe) {
         if probe.code == 0 {
             (self.state, self.failures) = (HealthState::Healthy, 0);
@@ -50,7 +51,7 @@ impl Health {
         self.probes.drain(..self.probes.len().saturating_sub(KEPT));
     }
 
-    /// Docker's word.
+    /// Returns Docker's name for the status.
     #[must_use]
     pub fn word(&self) -> &'static str {
         match self.state {

@@ -1,4 +1,5 @@
-//! What has happened on this host, for those who follow it. The last events stay in memory, once for all: a reader holds his place and nothing else.
+//! The host's event log, as served by `docker events`. Recent events are kept in one shared buffer,
+//! and each subscriber holds only a cursor.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -7,37 +8,37 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use futures::Stream;
 use tokio::sync::watch;
 
-/// Events that are kept.
+/// The number of events that are kept.
 const KEPT: usize = 4096;
 
-/// Something that has happened.
+/// An event on this host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// When, in nanoseconds since the epoch.
+    /// The time in nanoseconds since the epoch.
     pub at_ns: u64,
-    /// To what kind of thing: `container`, `network`.
+    /// The type of the object, such as `container` or `network`.
     pub kind: &'static str,
-    /// What: `start`.
+    /// The action, such as `start`.
     pub action: String,
-    /// To which.
+    /// The ID of the object.
     pub id: String,
-    /// What else there is to say.
+    /// Additional attributes.
     pub attributes: BTreeMap<String, String>,
 }
 
-/// See the module. Clones share it.
+/// An in-memory log of recent events. Clones share the same log.
 #[derive(Debug, Clone, Default)]
 pub struct Journal(watch::Sender<Kept>);
 
 #[derive(Debug, Default)]
 struct Kept {
-    /// How many are no longer kept.
+    /// The number of events evicted so far.
     gone: usize,
     events: VecDeque<Arc<Event>>,
 }
 
 impl Journal {
-    /// Something happens now.
+    /// Appends an event with the current time.
     pub fn tell(&self, kind: &'static str, action: &str, id: &str, attributes: BTreeMap<String, String>) {
         self.0.send_modify(|kept| {
             kept.events.push_back(Arc::new(Event { at_ns: now_ns(), kind, action: action.to_owned(), id: id.to_owned(), attributes }));
@@ -48,7 +49,8 @@ impl Journal {
         });
     }
 
-    /// The events from a moment on, or from now. None stands for events that went before this reader came to them, and is his last.
+    /// Streams events from `since_ns`, or from now. If the subscriber falls behind and events are
+    /// evicted, the stream yields `None` and ends.
     pub fn follow(&self, since_ns: Option<u64>) -> impl Stream<Item = Option<Arc<Event>>> + use<> {
         let kept = self.0.subscribe();
         let place = {

@@ -1,8 +1,14 @@
-//! Plain containers: those of one host that belong to no service, as `docker run` and `docker compose up` make them, with their networks and volumes.
+//! Standalone containers: containers on one host that belong to no service, as created by
+//! `docker run` and `docker compose up`, with their networks and volumes.
 //!
-//! No manager hears of them, so they need no cluster; for a network of the cluster their host borrows addresses. They run on the runtime and the network that tasks have, and outlive the daemon as those do. Unlike a
-//! task, one can be started again, with the files that it wrote. `container`, `restart`, `health`, `network` and `view` are data and decisions; `plain` acts.
-//! Docker's API calls it, and its errors have docker's words, on which clients act.
+//! The managers do not track them, so they work without a cluster. To attach them to a cluster
+//! network, their host leases an address block. They use the same runtime and network as tasks, and
+//! likewise outlive the daemon. Unlike a task, a standalone container can be restarted with its
+//! files intact.
+//!
+//! `container`, `restart`, `health`, `network` and `view` hold data and pure logic, and `engine`
+//! performs the I/O. The Docker API calls this crate. Its error messages match Docker's, because
+//! clients depend on them.
 
 mod container;
 mod error;

@@ -1,6 +1,7 @@
-//! A network of one host, and which addresses it and its containers get. Pure.
+//! Host-local networks, and the allocation of their subnets and addresses. This module performs no
+//! I/O.
 //!
-//! Docker calls it a bridge. Here it is routed like the cluster's own, by the same rules.
+//! Docker calls these bridge networks. Here they are routed by the same rules as cluster networks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -11,39 +12,40 @@ use serde_json::Value;
 
 use crate::container::digits;
 
-/// The network of containers that name none. They have no names there.
+/// The default network. Containers have no DNS names in it.
 pub const BRIDGE: &str = "bridge";
 
-/// Subnets come from here: where docker's are, but behind the first seven that it takes.
+/// The pool for subnets. It is within Docker's default range, after the first seven subnets that
+/// Docker allocates.
 const POOL: (Ipv4Addr, u8) = (Ipv4Addr::new(172, 24, 0, 0), 13);
-/// 128 networks of 4,093 containers.
+/// Gives 128 networks with 4,093 containers each.
 const PREFIX: u8 = 20;
 
-/// See the module.
+/// A host-local network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Network {
-    /// What the data path knows it by.
+    /// The network's ID in the data path.
     pub key: NetworkId,
-    /// Unique on its host.
+    /// The name, which is unique on the host.
     pub name: String,
-    /// When it was made, in nanoseconds since the epoch.
+    /// The creation time in nanoseconds since the epoch.
     pub created_ns: u64,
-    /// Its addresses; chosen when it is made without.
+    /// The subnet. If none is given, one is allocated at creation.
     pub subnet: Option<Subnet>,
-    /// Those of them that are given to who asks for none.
+    /// The part of the subnet from which addresses are allocated dynamically.
     pub range: Option<Subnet>,
-    /// Addresses that are given to nobody, beside the first one.
+    /// Addresses that are never allocated, in addition to the gateway.
     pub reserved: Vec<Ipv4Addr>,
-    /// Whether it has no way out.
+    /// Whether the network has no external connectivity.
     pub is_internal: bool,
-    /// Its labels.
+    /// The network's labels.
     pub labels: BTreeMap<String, String>,
-    /// The request in the front end's own words, to be given back.
+    /// The original API request, which is returned on inspection.
     pub given: Value,
 }
 
 impl Network {
-    /// A new one that asks for nothing but a name.
+    /// Creates a network with default settings.
     #[must_use]
     pub fn named(name: &str) -> Self {
         let (key, created_ns, labels) = (NetworkId::from_bits(rand::random()), crate::now_ns(), BTreeMap::new());
@@ -60,19 +62,20 @@ impl Network {
         }
     }
 
-    /// The 64 digits that people know it by.
+    /// Returns the 64-digit ID that users see.
     #[must_use]
     pub fn id(&self) -> String {
         digits(self.key.bits())
     }
 
-    /// Whether a container may have an address.
+    /// Returns whether an address may be assigned to a container.
     pub(crate) fn allows(&self, address: Ipv4Addr) -> bool {
         let is_inside = |subnet: Subnet| subnet.index(address).is_some_and(|index| index > 1 && index + 1 < subnet.size());
         self.subnet.is_some_and(is_inside) && !self.reserved.contains(&address)
     }
 
-    /// The next free address behind the one that was given last. One that has just come free has to be forgotten by the kernel first.
+    /// Returns the next free address after `last`. Addresses are allocated round-robin, because the
+    /// kernel may still have state for one that was just freed.
     pub(crate) fn next_address(&self, taken: &BTreeSet<Ipv4Addr>, last: Option<Ipv4Addr>) -> Option<Ipv4Addr> {
         let range = self.range.or(self.subnet)?;
         let first = last.and_then(|last| range.index(last)).map_or(0, |index| index + 1);
@@ -81,7 +84,7 @@ impl Network {
     }
 }
 
-/// The first subnet of the pool that meets none of these.
+/// Returns the first subnet of the pool that overlaps none of `taken`.
 pub(crate) fn free_subnet(taken: &[Subnet]) -> Option<Subnet> {
     let pool = Subnet::around(POOL.0, POOL.1)?;
     (0..pool.parts(PREFIX)).filter_map(|index| pool.part(PREFIX, index)).find(|subnet| !taken.iter().any(|taken| taken.overlaps(*subnet)))

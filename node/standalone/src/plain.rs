@@ -1,5 +1,5 @@
-//! All plain containers of a host, its networks and its volumes: kept in memory, found by what people call them, and put on disk when they change. The verbs
-//! are in the folder.
+//! Manages a host's standalone containers, networks and volumes. They are indexed in memory by ID
+//! and name, and saved to disk on every change. The operations are in the submodules.
 
 mod attend;
 mod create;
@@ -33,53 +33,57 @@ use crate::shelf::Shelf;
 use crate::{Container, Journal, Lender, Network, PlainError, Volume};
 use entry::Entry;
 
-/// What plain containers are given by the daemon.
+/// The dependencies that the daemon passes to the engine.
 pub struct PlainConfig {
-    /// What is known of them is below this folder.
+    /// The directory for the engine's state.
     pub dir: PathBuf,
-    /// Runs them.
+    /// The container runtime.
     pub runtime: EmbeddedRuntime,
-    /// Connects them.
+    /// The host's network data path.
     pub network: HostNetwork,
-    /// Has their images.
+    /// The image store.
     pub images: ImageStore,
-    /// The addresses that the host has or reaches by itself: no network may have them.
+    /// Returns the subnets that the host itself uses or routes to. No network may overlap them.
     pub host_subnets: fn() -> Vec<Subnet>,
 }
 
-/// See the module.
+/// The engine that manages all standalone containers of a host.
 pub struct Plain {
     config: PlainConfig,
     containers: Shelf,
     networks: Shelf,
     volumes: Shelf,
-    /// Has [`Book::ending`].
+    /// Persists [`Index::ending`].
     endings: Shelf,
     book: Mutex<Book>,
-    /// None until the daemon knows whether it is in a cluster.
+    /// The address block lease client. `None` until the daemon has determined whether it is in a
+    /// cluster.
     lender: tokio::sync::watch::Sender<Option<Arc<dyn Lender>>>,
-    /// Held from the look for a borrowed address until a container has it, and while loans are chosen to end.
+    /// Held from choosing a leased address until it is assigned, and while choosing leases to
+    /// release.
     lending: tokio::sync::Mutex<()>,
     journal: Journal,
-    /// Held while a network is made or removed, or the data path is told.
+    /// Held while a network is created or removed, or the data path is updated.
     networking: tokio::sync::Mutex<()>,
-    /// Held while a volume is made or removed, and while a container takes its volumes.
+    /// Held while a volume is created or removed, and while a container acquires its volumes.
     storing: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
 struct Book {
-    /// By id.
+    /// The containers by ID.
     containers: BTreeMap<String, Arc<Entry>>,
-    /// The id that each name stands for.
+    /// The container IDs by name.
     names: BTreeMap<String, String>,
     networks: BTreeMap<NetworkId, Network>,
     volumes: BTreeMap<String, Volume>,
-    /// The networks that the data path knows. A host on which nobody runs a plain container has no rule for them.
+    /// The networks that are installed in the data path. A host without standalone containers has
+    /// no rules for them.
     used: BTreeSet<NetworkId>,
-    /// The address that each network gave last.
+    /// The most recently allocated address of each network.
     last: BTreeMap<NetworkId, Ipv4Addr>,
-    /// Loans that the managers may have been told to end. Their blocks give no address any more, though the view still has them.
+    /// The leases whose release may have been requested. No more addresses are allocated from their
+    /// blocks, although the view still lists them.
     ending: BTreeSet<u64>,
 }
 
@@ -90,7 +94,7 @@ impl Book {
 }
 
 impl Plain {
-    /// All containers of the host, those of tasks too, the newest first.
+    /// Returns all containers on the host, including those of tasks, newest first.
     pub async fn list(&self) -> Vec<Arc<Container>> {
         let mut all = self.tasks().await;
         all.extend(self.containers());
@@ -98,16 +102,16 @@ impl Plain {
         all
     }
 
-    /// The plain ones alone.
+    /// Returns only the standalone containers.
     #[must_use]
     pub fn containers(&self) -> Vec<Arc<Container>> {
         self.book().all().collect()
     }
 
-    /// The container with an id, a name, or an id that begins so.
+    /// Finds a container by ID, name or ID prefix.
     ///
     /// # Errors
-    /// When there is none, or several.
+    /// Fails if no container matches or the prefix is ambiguous.
     pub async fn find(&self, reference: &str) -> Result<Arc<Container>, PlainError> {
         if let Some(found) = self.named(reference) {
             return Ok(found);
@@ -122,31 +126,31 @@ impl Plain {
         }
     }
 
-    /// What runs them.
+    /// Returns the container runtime.
     #[must_use]
     pub fn runtime(&self) -> &EmbeddedRuntime {
         &self.config.runtime
     }
 
-    /// An image that this host has.
+    /// Finds an image on this host.
     #[must_use]
     pub fn image(&self, reference: &str) -> Option<Image> {
         self.config.images.resolve(reference)
     }
 
-    /// How many it has.
+    /// Returns the number of images on this host.
     #[must_use]
     pub fn image_count(&self) -> usize {
         self.config.images.list().len()
     }
 
-    /// What happens here.
+    /// Returns the host's event log.
     #[must_use]
     pub fn journal(&self) -> &Journal {
         &self.journal
     }
 
-    /// Tells that something happens to a container.
+    /// Emits an event for a container.
     pub fn tell(&self, container: &Container, action: &str, more: &[(&str, String)]) {
         let own = [("image", container.wish.image.clone()), ("name", container.wish.name.clone())];
         let mut attributes = container.labels().clone();
@@ -159,12 +163,13 @@ impl Plain {
         book.containers.get(reference).or_else(|| book.containers.get(book.names.get(reference)?)).map(|entry| entry.now())
     }
 
-    /// What is kept of a container, for a verb that a task's does not have.
+    /// Returns a standalone container's entry. Fails for a task's container, which its service
+    /// manages.
     fn entry(&self, container: &Container) -> Result<Arc<Entry>, PlainError> {
         if container.is_task {
             let name = &container.wish.name;
             return Err(PlainError::Conflict(format!(
-                "{name} is a task of a service, which starts and replaces it: use `docker service update`"
+                "{name} is a task that is managed by its service: use `docker service update`"
             )));
         }
         self.book()
@@ -174,22 +179,23 @@ impl Plain {
             .ok_or_else(|| PlainError::Missing(format!("No such container: {}", container.id)))
     }
 
-    /// Puts a container on disk as it is now.
+    /// Saves a container's current state to disk.
     async fn save(&self, entry: &Entry) -> Result<(), PlainError> {
         let _one = entry.saving.lock().await;
         let now = entry.now();
         self.containers.save(&now.task.to_string(), &*now, now.wish.standalone.is_lasting).await
     }
 
-    /// The same for what has happened whether the disk takes it or not. The next daemon asks the runtime.
+    /// Like `save`, but only logs errors, for changes that have already taken effect. A restarted
+    /// daemon recovers the state from the runtime.
     async fn note(&self, entry: &Entry) {
         if let Err(error) = self.save(entry).await {
-            tracing::warn!(%error, container = entry.now().wish.name, "how it is could not be put on disk");
+            tracing::warn!(%error, container = entry.now().wish.name, "failed to save the container's state");
         }
     }
 
     fn book(&self) -> MutexGuard<'_, Book> {
-        // Nothing panics while it holds the lock.
+        // No code panics while holding the lock.
         self.book.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,4 +1,4 @@
-//! Whether and when a container that has ended starts again: docker's policies and delays. Pure.
+//! Docker's restart policies and backoff delays. This module performs no I/O.
 
 use std::time::Duration;
 
@@ -8,26 +8,27 @@ use crate::State;
 
 const FIRST: Duration = Duration::from_millis(100);
 const LONGEST: Duration = Duration::from_secs(60);
-/// Who has run so long begins with the first delay again.
+/// A run of at least this length resets the backoff.
 const STEADY: Duration = Duration::from_secs(10);
 
 /// A restart policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Restart {
-    /// Never.
+    /// Never restart.
     #[default]
     No,
-    /// When its code is not 0, at most so often; 0 is no limit.
+    /// Restart after a non-zero exit code, at most this many times. 0 means no limit.
     OnFailure(u64),
-    /// Always, until somebody stops it.
+    /// Always restart, unless the container was stopped manually.
     UnlessStopped,
-    /// The same, and it starts with the daemon even then.
+    /// Like `UnlessStopped`, but a stopped container is also started when the daemon starts.
     Always,
 }
 
 impl Restart {
-    /// After what time a container starts again that has just ended so; none when it does not.
+    /// Returns the delay before restarting a container that has just exited, or `None` if it is not
+    /// restarted.
     pub(crate) fn delay(self, ended: &State) -> Option<Duration> {
         let is_wanted = match self {
             Self::No => false,

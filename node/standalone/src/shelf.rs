@@ -1,4 +1,4 @@
-//! Things of one kind on disk, a file of JSON for each.
+//! Stores objects of one kind on disk, as one JSON file each.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -10,22 +10,24 @@ use serde::de::DeserializeOwned;
 
 use crate::PlainError;
 
-/// See the module.
+/// A directory of JSON files, one per key.
 pub(crate) struct Shelf(PathBuf);
 
 impl Shelf {
-    /// Only root may look: the variables of containers have passwords.
+    /// Opens the directory. Only root can read it, because container environments contain
+    /// passwords.
     pub(crate) fn open(folder: PathBuf) -> Result<Self, PlainError> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder).map_err(|error| failed(&folder, &error))?;
         Ok(Self(folder))
     }
 
-    /// All that can be read. The rest stays where it is: another version may know it.
+    /// Loads all readable objects. Other files are left in place, because another version may be
+    /// able to read them.
     pub(crate) fn load<T: DeserializeOwned>(&self) -> Result<Vec<T>, PlainError> {
         let files = fs::read_dir(&self.0).map_err(|error| failed(&self.0, &error))?.flatten().map(|entry| entry.path());
         let read = |file: PathBuf| {
             let thing = fs::read(&file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
-            thing.inspect_err(|error| tracing::warn!(%error, file = %file.display(), "it cannot be read, and is left out")).ok()
+            thing.inspect_err(|error| tracing::warn!(%error, file = %file.display(), "skipping an unreadable state file")).ok()
         };
         Ok(files.filter(|file| file.extension().is_some_and(|end| end == "json")).filter_map(read).collect())
     }
@@ -34,7 +36,7 @@ impl Shelf {
         self.file(key).exists()
     }
 
-    /// Replaces one in one step. What is to last also outlives a loss of power.
+    /// Atomically replaces an object. With `is_lasting`, the change is synced to disk.
     pub(crate) async fn save(&self, key: &str, thing: &impl Serialize, is_lasting: bool) -> Result<(), PlainError> {
         let (file, bytes) = (self.file(key), serde_json::to_vec(thing));
         let saved = tokio::task::spawn_blocking(move || replace(&file, &bytes?, is_lasting)).await;

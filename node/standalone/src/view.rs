@@ -1,4 +1,5 @@
-//! What the data path is told of this host's own networks: their subnets, and each container that has an address as a service of one task. Pure.
+//! Builds the data path's view of host-local networks: their subnets, and each container with an
+//! address as a service with one task. This module performs no I/O.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -11,10 +12,10 @@ use cluster_types::{
 
 use crate::{BRIDGE, Container, Endpoint, Network};
 
-/// Further names of containers that others have given them, by network and container.
+/// The aliases that other containers' links define, by network and container name.
 type Links<'a> = BTreeMap<(NetworkId, &'a str), Vec<String>>;
 
-/// See the module.
+/// Returns the view items for the given networks and containers.
 pub(crate) fn items<'a>(networks: impl Iterator<Item = &'a Network>, containers: &[Arc<Container>]) -> ViewItems {
     let networks = networks.filter_map(|network| {
         let (id, name, internal) = (network.key, network.name.clone(), network.is_internal);
@@ -25,7 +26,8 @@ pub(crate) fn items<'a>(networks: impl Iterator<Item = &'a Network>, containers:
     networks.chain(names).map(|item| (item.key(), Arc::new(item))).collect()
 }
 
-/// The names in this host's blocks of a network of the cluster, if the managers have others.
+/// Returns the DNS names in this host's blocks of a cluster network, if they differ from the
+/// managers' copy.
 pub(crate) fn untold(view: &ViewItems, network: &NetworkView) -> Option<LentNames> {
     let is_own = |address: &Ipv4Addr| network.lent.iter().any(|(_, block)| block.contains(*address));
     let services = view.values().filter_map(|item| if let ViewItem::Service(service) = &**item { Some(service) } else { None });

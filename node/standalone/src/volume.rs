@@ -1,32 +1,33 @@
-//! A volume as docker's clients made it. Its data is where that of the services' volumes is, so one name is one volume on a host.
+//! Volumes created through the Docker API. Their data is stored with that of service volumes, so
+//! both kinds share one namespace on a host.
 
 use std::collections::BTreeMap;
 
 use cluster_types::VolumeOptions;
 use serde::{Deserialize, Serialize};
 
-/// The label of a volume that was made without a name.
+/// The label that marks an anonymous volume.
 pub const ANONYMOUS: &str = "com.docker.volume.anonymous";
 
-/// See the module.
+/// A volume on this host.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Volume {
-    /// Unique on its host.
+    /// The name, which is unique on the host.
     pub name: String,
-    /// When it was made, in nanoseconds since the epoch.
+    /// The creation time in nanoseconds since the epoch.
     pub created_ns: u64,
-    /// Its labels.
+    /// The volume's labels.
     pub labels: BTreeMap<String, String>,
-    /// What is mounted in the place of a folder.
+    /// The driver options, which mount a file system instead of using a directory.
     pub options: VolumeOptions,
-    /// A service has made it: the managers say when it goes.
+    /// Whether the volume belongs to a service, in which case only the managers remove it.
     #[serde(skip)]
     pub is_clusters: bool,
 }
 
 impl Volume {
-    /// A new one with a name that nobody has chosen.
+    /// Makes the volume anonymous by giving it a random name and the anonymous label.
     #[must_use]
     pub fn anonymous(mut self) -> Self {
         self.labels.insert(ANONYMOUS.to_owned(), String::new());

@@ -1,4 +1,5 @@
-//! Stays with a container that runs: asks for its health, hears of its end, and does what is to follow on that.
+//! Supervises a running container: runs its health checks, waits for it to exit, and then applies
+//! its restart policy or removes it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,11 +12,12 @@ use super::Plain;
 use super::entry::Entry;
 use crate::{Container, Phase, Probe, State, now_ns};
 
-/// The code of a container whose end nobody saw.
+/// The exit code of a container whose exit was not observed.
 const UNKNOWN: i32 = 255;
 
 impl Plain {
-    /// Until it has ended. Boxed, for a restart leads here again.
+    /// Supervises the container until it exits. The future is boxed because a restart calls this
+    /// recursively.
     pub(super) fn attend(self: Arc<Self>, entry: Arc<Entry>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let observed = tokio::select! {
@@ -41,7 +43,7 @@ impl Plain {
         if !now.wish.auto_remove || turn.comes_back {
             self.note(entry).await;
         } else if let Err(error) = self.take_away(entry, true).await {
-            tracing::warn!(%error, container = now.wish.name, "it has ended, and could not be removed");
+            tracing::warn!(%error, container = now.wish.name, "failed to remove an exited container");
         }
         now.state.phase
     }
@@ -55,7 +57,8 @@ impl Plain {
         self.tell(now, "die", &[("exitCode", now.state.code.to_string()), ("execDuration", seconds.to_string())]);
     }
 
-    /// Starts a container that is restarting when its delay is over, unless somebody has done something else with it meanwhile.
+    /// Restarts a container after its backoff delay, unless another operation has changed its state
+    /// in the meantime.
     pub(super) async fn start_again(self: Arc<Self>, entry: Arc<Entry>) {
         loop {
             let ended = entry.now();
@@ -65,13 +68,13 @@ impl Plain {
             if (now.state.phase, now.state.ends) != (Phase::Restarting, ended.state.ends) || self.launch(&entry).await.is_ok() {
                 return;
             }
-            // What it lacks may come: a port, a disk, the container whose network it shares.
+            // Retry, because a missing port, disk or network parent may become available.
             entry.change(Container::follow_policy);
             self.note(&entry).await;
         }
     }
 
-    /// Probes it for as long as this is awaited.
+    /// Runs health checks until the future is dropped.
     async fn check(&self, entry: &Entry) -> std::convert::Infallible {
         let checks = self.runtime().observe(entry.now().task).await.unwrap_or_default().checks;
         let Some(check) = &checks.health else { return std::future::pending().await };
@@ -113,7 +116,7 @@ impl State {
         Duration::from_nanos(now_ns.saturating_sub(self.started_ns))
     }
 
-    /// Its process has ended.
+    /// Updates the state after the process has exited.
     fn end(&mut self, observed: &Observed) {
         (self.pid, self.code, self.is_out_of_memory) = (0, observed.container.exit_code.unwrap_or(UNKNOWN), observed.container.oom_killed);
         (self.ended_ns, self.ends) = (observed.at.0.saturating_mul(1_000_000).max(self.started_ns + 1), self.ends + 1);
@@ -123,7 +126,8 @@ impl State {
 }
 
 impl Container {
-    /// It has no process: its policy says whether another one comes.
+    /// Sets the phase of a container without a process to `Restarting` or `Exited`, according to
+    /// its restart policy.
     fn follow_policy(&mut self) {
         let state = &mut self.state;
         match self.wish.restart.delay(state) {

@@ -1,4 +1,5 @@
-//! Makes a container, and changes what one is to be. Nothing runs yet: addresses and ports are taken at the start, so that a successor can wait beside the old one.
+//! Creates, renames and updates containers. Addresses and ports are allocated only at the start, so
+//! that a replacement can be created while the old container runs.
 
 use std::sync::Arc;
 
@@ -10,10 +11,11 @@ use crate::container::is_name;
 use crate::{Container, PlainError, State, Wish, container_id, now_ns};
 
 impl Plain {
-    /// Makes it, with the volumes that it names and that are missing. Without a name or a host name it has those of its id.
+    /// Creates a container and any of its volumes that do not exist. The name and the hostname
+    /// default to values derived from the ID.
     ///
     /// # Errors
-    /// When its name is taken, its image is gone, or the disk fails.
+    /// Fails if the name is in use, the image does not exist, or an I/O error occurs.
     pub async fn create(&self, mut wish: Wish) -> Result<Arc<Container>, PlainError> {
         let task = TaskId::from_bits(rand::random());
         let id = container_id(task);
@@ -45,14 +47,14 @@ impl Plain {
     async fn furnish(&self, entry: &Arc<Entry>) -> Result<(), PlainError> {
         let now = self.take_volumes(entry).await?;
         self.save(entry).await?;
-        // It has a folder from now on, into which files can be copied.
+        // Prepare the container now, so that files can be copied into it before it starts.
         Ok(self.runtime().renew(&now.at_rest()).await?)
     }
 
-    /// Gives it another name.
+    /// Renames a container.
     ///
     /// # Errors
-    /// When that is none, or is taken.
+    /// Fails if the name is invalid or in use.
     pub async fn rename(&self, container: &Container, name: &str) -> Result<(), PlainError> {
         let entry = self.entry(container)?;
         let _turn = entry.turn().await?;
@@ -67,10 +69,11 @@ impl Plain {
         self.tell_data_path().await
     }
 
-    /// Gives it other limits and another policy, also while it runs. `change` changes nothing else, or says why it cannot.
+    /// Updates the limits and restart policy of a container, even a running one. `change` must not
+    /// modify anything else.
     ///
     /// # Errors
-    /// What `change` refuses, or the kernel.
+    /// Fails if `change` or the kernel rejects the update.
     pub async fn update(&self, container: &Container, change: impl FnOnce(&mut Wish) -> Result<(), String>) -> Result<(), PlainError> {
         let entry = self.entry(container)?;
         let _turn = entry.turn().await?;
@@ -85,7 +88,7 @@ impl Plain {
         Ok(())
     }
 
-    /// Changes what it is to be; nothing when the disk does not take it.
+    /// Changes a container's spec. The change is rolled back if it cannot be saved.
     pub(super) async fn amend(&self, entry: &Entry, change: impl FnOnce(&mut Wish)) -> Result<Arc<Container>, PlainError> {
         let old = entry.now();
         let new = entry.change(|now| change(&mut now.wish));

@@ -1,4 +1,5 @@
-//! The ways to a container that is there: its streams, its end, its files.
+//! Operations on an existing container: attaching, resizing its terminal, waiting for it and
+//! copying files.
 
 use cluster_runtime::archive::Copy;
 use cluster_runtime::{Control, Execution, Runtime as _, TerminalSize};
@@ -8,25 +9,26 @@ use futures::future::BoxFuture;
 use super::Plain;
 use crate::{Container, Phase, PlainError, State};
 
-/// The streams of a container, once it runs; none when it does not come to that.
+/// Resolves to a container's streams once it runs, or to `None` if it fails to start.
 pub type Attaching = BoxFuture<'static, Option<Execution>>;
 
-/// What somebody waits for.
+/// The condition to wait for, as in Docker's wait API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Until {
-    /// It does not run.
+    /// The container is not running.
     NotRunning,
-    /// It ends once more.
+    /// The container exits the next time.
     NextExit,
-    /// It is gone.
+    /// The container is removed.
     Removed,
 }
 
 impl Plain {
-    /// Attaches somebody to a container that runs, or else to its next start. The first of these misses nothing.
+    /// Attaches to a running container, or else to its next start. The first client attached to a
+    /// start receives all output.
     ///
     /// # Errors
-    /// When it is paused or restarting.
+    /// Fails if the container is paused or restarting.
     pub async fn attach(&self, container: &Container) -> Result<Attaching, PlainError> {
         let running = async || self.runtime().attach(container.task).map(|execution| std::future::ready(execution.ok()).boxed()).await;
         if container.is_task {
@@ -38,23 +40,23 @@ impl Plain {
         let attaching = match now.state.phase {
             Phase::Running => running().await,
             Phase::Created | Phase::Exited => entry.await_start().map(Result::ok).boxed(),
-            phase => return Err(PlainError::Conflict(format!("container {} is {}, and cannot be attached to now", now.id, phase.word()))),
+            phase => return Err(PlainError::Conflict(format!("cannot attach to container {} because it is {}", now.id, phase.word()))),
         };
         self.tell(&now, "attach", &[]);
         Ok(attaching)
     }
 
-    /// Gives its terminal another size.
+    /// Resizes a container's terminal.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Fails if the container is not running.
     pub async fn resize(&self, container: &Container, size: TerminalSize) -> Result<(), PlainError> {
         container.must_run()?;
         (self.runtime().attach(container.task).await?.control)(Control::Size(size));
         Ok(())
     }
 
-    /// Waits from the moment when a container was looked at, and gives its code.
+    /// Waits for a condition, relative to the state in `container`, and returns the exit code.
     pub fn wait(&self, container: &Container, until: Until) -> BoxFuture<'static, i32> {
         let (before, runtime, task) = (container.state.clone(), self.runtime().clone(), container.task);
         let Ok(entry) = self.entry(container) else {
@@ -68,10 +70,11 @@ impl Plain {
         async move { entry.until(is_over).await.state.code }.boxed()
     }
 
-    /// Copies files into or out of it. One that does not run starts only when the result is dropped.
+    /// Copies files into or out of a container. A stopped container cannot start until the copy
+    /// finishes or is dropped.
     ///
     /// # Errors
-    /// When it is paused, or is a task's that has ended.
+    /// Fails if the container is paused, or belongs to a task and has exited.
     pub async fn copy(&self, container: &Container, copy: Copy) -> Result<Execution, PlainError> {
         if container.is_task {
             return Ok(self.runtime().copy(container.task, copy).await?);

@@ -1,4 +1,5 @@
-//! One plain container in memory: how it is for those who look or wait, and whose turn it is to change it.
+//! The in-memory entry of a standalone container: its observable state, and the lock that
+//! serializes operations on it.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -8,24 +9,24 @@ use tokio::sync::{OwnedMutexGuard, oneshot, watch};
 
 use crate::{Container, Phase, PlainError, State};
 
-/// See the module.
+/// The in-memory state of one standalone container.
 pub(super) struct Entry {
     now: watch::Sender<Arc<Container>>,
     turn: Arc<tokio::sync::Mutex<Turn>>,
-    /// Held while it is written to disk, so that the last one who writes has the last state.
+    /// Held while saving, so that the last write has the latest state.
     pub(super) saving: tokio::sync::Mutex<()>,
-    /// Who is attached to its next start.
+    /// The clients waiting to attach to the next start.
     callers: Mutex<Vec<oneshot::Sender<Execution>>>,
-    /// Its image stays for as long as it does.
+    /// Protects the image from removal while the container exists.
     image: Mutex<Option<Hold>>,
 }
 
-/// What only the verb whose turn it is may touch.
+/// The state that only the operation holding the lock may access.
 #[derive(Default)]
 pub(super) struct Turn {
-    /// Holds it while it is paused.
+    /// Keeps the container frozen while it is paused.
     pub(super) frozen: Option<Frozen>,
-    /// Somebody has stopped it to start it again: its end does not remove it.
+    /// Set during a restart, so that the exit does not trigger automatic removal.
     pub(super) comes_back: bool,
 }
 
@@ -39,27 +40,27 @@ impl Entry {
         Arc::clone(&self.now.borrow())
     }
 
-    /// Changes it, and gives it as it is then.
+    /// Modifies the container and returns its new state.
     pub(super) fn change(&self, change: impl FnOnce(&mut Container)) -> Arc<Container> {
         self.now.send_modify(|now| change(Arc::make_mut(now)));
         self.now()
     }
 
-    /// Waits until it is so, or gone.
+    /// Waits until the state satisfies `is_so` or the container is removed.
     pub(super) async fn until(&self, is_so: impl Fn(&State) -> bool) -> Arc<Container> {
-        // The sender lives in `self`, so the wait cannot fail.
+        // `self` owns the sender, so the wait cannot fail.
         let _ = self.now.subscribe().wait_for(|now| is_so(&now.state) || now.state.phase == Phase::Removed).await;
         self.now()
     }
 
-    /// Waits until no other verb works on it.
+    /// Acquires the operation lock. Fails if the container has been removed.
     pub(super) async fn turn(&self) -> Result<OwnedMutexGuard<Turn>, PlainError> {
         let turn = Arc::clone(&self.turn).lock_owned().await;
         let now = self.now();
         if now.state.phase == Phase::Removed { Err(PlainError::Missing(format!("No such container: {}", now.id))) } else { Ok(turn) }
     }
 
-    /// Attaches somebody to its next start.
+    /// Registers a client to attach to the next start.
     pub(super) fn await_start(&self) -> oneshot::Receiver<Execution> {
         let (give, given) = oneshot::channel();
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -68,12 +69,14 @@ impl Entry {
         given
     }
 
-    /// Those who are attached to its start and still there. Who is dropped hears that nothing comes.
+    /// Takes the waiting clients that are still connected. Dropping a sender notifies its client
+    /// that there will be no streams.
     pub(super) fn take_callers(&self) -> impl Iterator<Item = oneshot::Sender<Execution>> + use<> {
         std::mem::take(&mut *self.callers.lock().unwrap_or_else(PoisonError::into_inner)).into_iter().filter(|caller| !caller.is_closed())
     }
 
-    /// It is gone, though some may still hold this.
+    /// Marks the container as removed and releases its resources. Other tasks may still hold the
+    /// entry.
     pub(super) fn end(&self) -> Arc<Container> {
         drop((self.take_callers(), self.image.lock().unwrap_or_else(PoisonError::into_inner).take()));
         self.change(|now| now.state.phase = Phase::Removed)

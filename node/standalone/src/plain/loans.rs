@@ -1,6 +1,8 @@
-//! Plain containers in the cluster's networks: the host borrows blocks for them, and gives back those that none uses (decision 32).
+//! Attaches standalone containers to cluster networks. The host leases address blocks for them and
+//! releases the blocks that are no longer used (docs/decisions/0032).
 //!
-//! The network view alone says what is lent, so nothing is forgotten in a crash, and nothing outlives a membership.
+//! The network view is the only record of which blocks are leased, so no lease is leaked by a crash
+//! or outlives the node's membership.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -14,19 +16,19 @@ use super::entry::Entry;
 use super::{Book, Plain};
 use crate::{Container, Endpoint, Lender, Phase, PlainError, view};
 
-/// For a daemon to begin, and for a view to come.
+/// How long to wait for the daemon to find its cluster, and for a new lease to appear in the view.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Between two looks at the loans while nothing changes.
+/// The interval for checking leases and retrying failed requests.
 const AGAIN: Duration = Duration::from_secs(2);
 
 impl Plain {
-    /// The cluster's networks of which this host has borrowed blocks.
+    /// Returns the cluster networks in which this host has leased blocks.
     #[must_use]
     pub fn borrowed(&self) -> Vec<NetworkView> {
         borrowed(&self.config.network.view()).cloned().collect()
     }
 
-    /// Borrows from this lender and gives back to it, for as long as this is awaited.
+    /// Maintains leases and DNS names through `lender` until the future is dropped.
     pub async fn keep_loans(self: Arc<Self>, lender: Arc<dyn Lender>) {
         self.lender.send_replace(Some(Arc::clone(&lender)));
         tokio::join!(self.keep_blocks(&*lender), self.keep_names(&*lender));
@@ -38,7 +40,7 @@ impl Plain {
             views.mark_unchanged();
             self.mend().await;
             if let Err(error) = self.give_back(lender).await {
-                tracing::debug!(%error, "blocks that no container uses are not given back yet");
+                tracing::debug!(%error, "failed to release unused address blocks; will retry");
                 tokio::time::sleep(AGAIN).await;
             } else if self.borrowed().is_empty() {
                 drop(views.changed().await);
@@ -48,7 +50,8 @@ impl Plain {
         }
     }
 
-    /// Tells the managers the names in this host's blocks whenever they have others. No start waits for that.
+    /// Publishes the DNS names in this host's blocks whenever the managers' copy differs. Container
+    /// starts do not wait for this.
     async fn keep_names(&self, lender: &dyn Lender) {
         let (mut views, mut trouble) = (self.config.network.views(), None);
         loop {
@@ -57,18 +60,19 @@ impl Plain {
                 failed = lender.tell_names(network, &names).await.err().map(|error| error.to_string()).or(failed);
             }
             if let Some(error) = failed.as_ref().filter(|_| failed != trouble) {
-                tracing::warn!(%error, "other hosts do not know the names of this one's plain containers yet");
+                tracing::warn!(%error, "failed to publish the DNS names of standalone containers to other hosts; will retry");
             }
             trouble = failed;
             if trouble.is_some() { tokio::time::sleep(AGAIN).await } else { drop(views.changed().await) }
         }
     }
 
-    /// Sees to it that a network of the cluster has an address for a container. Called with `lending` held.
+    /// Ensures that a cluster network has an address for a container, leasing a block if necessary.
+    /// The caller must hold `lending`.
     pub(super) async fn provide(&self, container: &Container, endpoint: &Endpoint) -> Result<(), PlainError> {
         if let Some(address) = endpoint.fixed {
-            let (name, why) = (&endpoint.name, "in a network of the cluster only a service can ask for an address");
-            return Err(PlainError::Invalid(format!("this host has no network {name} that could give {address}, and {why}")));
+            let (name, why) = (&endpoint.name, "only services can request a static address in a cluster network");
+            return Err(PlainError::Invalid(format!("cannot assign {address}: this host has no local network {name}, and {why}")));
         }
         if self.book().borrowed_address(&self.borrowed(), container, endpoint).is_some() {
             return Ok(());
@@ -76,17 +80,18 @@ impl Plain {
         let late = |what: &str| PlainError::Failed(format!("Could not attach to network {}: {what}: try again", endpoint.name));
         let mut lenders = self.lender.subscribe();
         let lender = timeout(PATIENCE, lenders.wait_for(Option::is_some)).await.ok().and_then(|lender| lender.ok()?.clone());
-        let lender = lender.ok_or_else(|| late("this daemon is locked, or has not found its cluster yet"))?;
-        // They count against what a host may have.
+        let lender = lender.ok_or_else(|| late("the daemon is locked or has not connected to its cluster yet"))?;
+        // Finish pending releases first, because they count against the host's lease limit.
         self.end_loans(&*lender).await?;
         let loan = rand::random::<u64>().max(1);
         Lender::borrow(&*lender, &endpoint.name, loan).await?;
         let mut views = self.config.network.views();
         let has_come = views.wait_for(|view| borrowed(view).any(|network| network.lent.iter().any(|(has, _)| *has == loan)));
-        timeout(PATIENCE, has_come).await.map(drop).map_err(|_| late("the managers have lent addresses, but not told this host of them"))
+        timeout(PATIENCE, has_come).await.map(drop).map_err(|_| late("the managers leased an address block, but this host has not received it yet"))
     }
 
-    /// Ends the loans that no container uses. While no manager answers they stay of use.
+    /// Releases the leases that no container uses. They remain usable while no manager is
+    /// reachable.
     async fn give_back(&self, lender: &dyn Lender) -> Result<(), PlainError> {
         self.forget_ended()?;
         if !self.idle().is_empty() {
@@ -113,7 +118,8 @@ impl Plain {
         Ok(())
     }
 
-    /// The loans that are not ending and that nobody needs. A container that is restarting keeps those of its networks.
+    /// Returns the leases that are unused and not being released. A restarting container keeps
+    /// those of its networks.
     fn idle(&self) -> Vec<u64> {
         let (networks, book) = (self.borrowed(), self.book());
         let needs = |container: &Container, network: &NetworkView, block: Subnet| {
@@ -124,7 +130,8 @@ impl Plain {
         all.filter(|(network, _, block)| !book.all().any(|container| needs(&container, network, *block))).map(|(_, loan, _)| loan).collect()
     }
 
-    /// No container keeps an address that is not lent any more, after a `leave` or a restored backup: it may be another's soon.
+    /// Replaces addresses that are no longer leased, for example after `leave` or a backup restore,
+    /// because they may be reassigned.
     async fn mend(&self) {
         let entries: Vec<_> = self.book().containers.values().cloned().collect();
         for entry in entries {
@@ -132,12 +139,12 @@ impl Plain {
                 continue;
             }
             if let Err(error) = self.replace_lost(&entry).await {
-                tracing::warn!(%error, container = entry.now().wish.name, "it has an address that is not this host's any more");
+                tracing::warn!(%error, container = entry.now().wish.name, "a container has an address that is no longer leased to this host");
             }
         }
     }
 
-    /// It gets other addresses, or leaves these networks.
+    /// Gives a container new addresses, or disconnects it from the affected networks.
     async fn replace_lost(&self, entry: &Entry) -> Result<(), PlainError> {
         let _turn = entry.turn().await?;
         let now = entry.now();
@@ -146,7 +153,7 @@ impl Plain {
             return Ok(());
         }
         let Err(error) = self.rewire(entry, endpoints.clone()).await else { return Ok(()) };
-        tracing::warn!(%error, container = now.wish.name, "it is disconnected from a network of the cluster");
+        tracing::warn!(%error, container = now.wish.name, "disconnecting a container from a cluster network");
         endpoints.retain(|endpoint| lost.iter().all(|has| has.network != endpoint.network));
         self.rewire(entry, endpoints).await
     }
@@ -161,7 +168,8 @@ impl Plain {
 }
 
 impl Book {
-    /// The borrowed network that an endpoint means, and the address there that a container has, or else a free one.
+    /// Returns an endpoint's leased network, and the container's current address there or else a
+    /// free one.
     pub(super) fn borrowed_address<'a>(
         &self,
         networks: &'a [NetworkView],
@@ -172,7 +180,8 @@ impl Book {
         let all: Vec<Ipv4Addr> =
             self.usable(network).flat_map(|(_, block)| (0..block.size()).filter_map(move |index| block.address(index))).collect();
         let taken: BTreeSet<Ipv4Addr> = self.all().filter_map(|other| other.address(network.id)).collect();
-        // One that has just come free has to be forgotten by the kernel first.
+        // Allocate round-robin, because the kernel may still have state for an address that was
+        // just freed.
         let first = all.iter().position(|address| self.last.get(&network.id) == Some(address)).map_or(0, |last| last + 1);
         let free = || all[first..].iter().chain(&all[..first]).copied().find(|address| !taken.contains(address));
         Some((network, container.address(network.id).filter(|address| all.contains(address)).or_else(free)?))
@@ -183,7 +192,7 @@ impl Book {
     }
 }
 
-/// The one of these networks with a name, or with an id as lists show it.
+/// Finds a network by name, or by its ID as shown in listings.
 #[must_use]
 pub fn meant<'a>(networks: &'a [NetworkView], reference: &str) -> Option<&'a NetworkView> {
     let begun = || networks.iter().find(|network| network.id.is_written(reference));

@@ -1,4 +1,4 @@
-//! The networks of a host, the addresses of containers in them, and the word to the data path.
+//! Manages host-local networks and container addresses, and applies them to the data path.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -12,16 +12,16 @@ use crate::network::free_subnet;
 use crate::{BRIDGE, Container, Endpoint, Network, PlainError, view};
 
 impl Plain {
-    /// All of them.
+    /// Returns all host-local networks.
     #[must_use]
     pub fn networks(&self) -> Vec<Network> {
         self.book().networks.values().cloned().collect()
     }
 
-    /// The one with an id, a name, or an id that begins so.
+    /// Finds a host-local network by ID, name or ID prefix.
     ///
     /// # Errors
-    /// When there is none, or several.
+    /// Fails if no network matches or the prefix is ambiguous.
     pub fn network(&self, reference: &str) -> Result<Network, PlainError> {
         let all = self.networks();
         let named = all.iter().find(|network| network.name == reference);
@@ -35,7 +35,7 @@ impl Plain {
         }
     }
 
-    /// A network of the cluster that has a container on this host.
+    /// Returns a cluster network that has a container on this host.
     #[must_use]
     pub fn cluster_network(&self, id: NetworkId) -> Option<NetworkView> {
         if let ViewItem::Network(network) = &**self.config.network.view().get(&ViewKey::Network(id))? {
@@ -45,10 +45,10 @@ impl Plain {
         }
     }
 
-    /// Makes one.
+    /// Creates a network.
     ///
     /// # Errors
-    /// When its name or its addresses are taken.
+    /// Fails if its name is in use or its subnet overlaps another.
     pub async fn add_network(&self, network: Network) -> Result<Network, PlainError> {
         let _one = self.networking.lock().await;
         let all = self.networks();
@@ -58,7 +58,7 @@ impl Plain {
         let others = all.iter().filter_map(|other| other.subnet);
         let taken: Vec<Subnet> = others.chain(self.config.network.cluster_subnets().await).chain((self.config.host_subnets)()).collect();
         let none =
-            || PlainError::Invalid("all predefined address pools have been fully subnetted: remove a network, or give --subnet".to_owned());
+            || PlainError::Invalid("all predefined address pools have been fully subnetted: remove a network, or specify --subnet".to_owned());
         let subnet = network.subnet.or_else(|| free_subnet(&taken)).ok_or_else(none)?;
         if let Some(other) = taken.iter().find(|taken| taken.overlaps(subnet)) {
             return Err(PlainError::Forbidden(format!(
@@ -72,10 +72,10 @@ impl Plain {
         Ok(network)
     }
 
-    /// Removes one in which no container runs.
+    /// Removes a network.
     ///
     /// # Errors
-    /// When one does.
+    /// Fails if a running container is connected to it.
     pub async fn remove_network(&self, network: &Network) -> Result<(), PlainError> {
         if network.name == BRIDGE {
             return Err(PlainError::Forbidden(format!("{BRIDGE} is a pre-defined network and cannot be removed")));
@@ -98,10 +98,11 @@ impl Plain {
         self.tell_data_path().await
     }
 
-    /// Puts a container into one more network, also while it runs.
+    /// Connects a container, even a running one, to a network.
     ///
     /// # Errors
-    /// When it is there, shares a network, or its address is taken.
+    /// Fails if it is already connected, shares another network namespace, or requests an address
+    /// that is in use.
     pub async fn connect(&self, container: &Container, endpoint: Endpoint) -> Result<(), PlainError> {
         let entry = self.entry(container)?;
         let _turn = entry.turn().await?;
@@ -121,10 +122,10 @@ impl Plain {
         Ok(())
     }
 
-    /// Takes a container out of the network with a name, which may be gone.
+    /// Disconnects a container from the named network, which may no longer exist.
     ///
     /// # Errors
-    /// When it is not there.
+    /// Fails if the container is not connected to it.
     pub async fn disconnect(&self, container: &Container, name: &str) -> Result<(), PlainError> {
         let entry = self.entry(container)?;
         let _turn = entry.turn().await?;
@@ -137,7 +138,7 @@ impl Plain {
         Ok(())
     }
 
-    /// Gives it other networks; nothing when a step fails.
+    /// Replaces a container's endpoints. The change is rolled back if a step fails.
     pub(super) async fn rewire(&self, entry: &Entry, endpoints: Vec<Endpoint>) -> Result<(), PlainError> {
         let old = entry.now();
         entry.change(|now| now.wish.endpoints = endpoints);
@@ -157,12 +158,13 @@ impl Plain {
         Err(error)
     }
 
-    /// Gives it an address in each of its networks, and its names there.
+    /// Assigns a container an address in each of its networks and registers its DNS names.
     pub(super) async fn take_addresses(&self, entry: &Entry) -> Result<Arc<Container>, PlainError> {
         let of_cluster = self.config.network.cluster_subnets().await;
         let before = entry.now();
         let foreign: Vec<&Endpoint> = before.wish.endpoints.iter().filter(|its| self.book().own_network(&before, its).is_none()).collect();
-        // The host's own networks wait for no manager.
+        // Host-local networks must not wait for a manager, so take the lock only for cluster
+        // networks.
         let lending = if foreign.is_empty() { None } else { Some(self.lending.lock().await) };
         for endpoint in foreign {
             self.provide(&before, endpoint).await?;
@@ -184,14 +186,15 @@ impl Plain {
         Ok(self.config.network.apply_local(items).await?)
     }
 
-    /// The same after something that has happened anyway. The data path tries again by itself.
+    /// Like `sync_data_path`, but only logs errors, for changes that have already taken effect. The
+    /// data path retries by itself.
     pub(super) async fn retell_data_path(&self) {
         if let Err(error) = self.tell_data_path().await {
-            tracing::warn!(%error, "the networks of plain containers are not as they should be yet");
+            tracing::warn!(%error, "failed to apply the networks of standalone containers; will retry");
         }
     }
 
-    /// Tells of each network in which a container has an address.
+    /// Emits an event for each network in which a container has an address.
     pub(super) fn tell_endpoints(&self, container: &Container, action: &str) {
         container.state.addresses.iter().for_each(|has| self.tell_endpoint(has.network, action, container));
     }
@@ -214,7 +217,8 @@ fn attributes(facts: &[(&str, &str)]) -> BTreeMap<String, String> {
 }
 
 impl Book {
-    /// The network of this host that an endpoint means. A container that is in one of the cluster stays there when one is made here with that name.
+    /// Returns an endpoint's host-local network. A container connected to a cluster network stays
+    /// there even if a local network with the same name is created.
     fn own_network(&self, container: &Container, endpoint: &Endpoint) -> Option<&Network> {
         if container.address(endpoint.network).is_some() {
             return self.networks.get(&endpoint.network);
@@ -222,7 +226,7 @@ impl Book {
         self.networks.values().find(|network| network.name == endpoint.name)
     }
 
-    /// Addresses that it has stay. A network with a way out comes first.
+    /// Assigns addresses, keeping existing ones. Networks with external connectivity come first.
     fn give_addresses(&mut self, entry: &Entry, of_cluster: &[Subnet], borrowed: &[NetworkView]) -> Result<Arc<Container>, PlainError> {
         let (now, mut given, mut endpoints) = (entry.now(), Vec::new(), Vec::<Endpoint>::new());
         for endpoint in &now.wish.endpoints {
@@ -234,7 +238,7 @@ impl Book {
                     (network.id, &network.name, network.internal, address)
                 }
             };
-            // One of the cluster may have been named twice, by its name and by its id.
+            // A cluster network may be listed twice, by name and by ID.
             if endpoints.iter().all(|other| other.network != network) {
                 endpoints.push(Endpoint { network, name: name.clone(), ..endpoint.clone() });
                 given.push((is_internal, TaskAddress { network, address }));
@@ -250,7 +254,7 @@ impl Book {
     fn own_address(&self, network: &Network, now: &Container, endpoint: &Endpoint, of_cluster: &[Subnet]) -> Result<Ipv4Addr, PlainError> {
         if network.subnet.is_some_and(|subnet| of_cluster.iter().any(|other| other.overlaps(subnet))) {
             return Err(PlainError::Conflict(format!(
-                "network {} has addresses that are the cluster's now: make another one",
+                "network {} now overlaps the cluster's address range: create another network",
                 network.name
             )));
         }
@@ -262,7 +266,7 @@ impl Book {
 fn choose(network: &Network, endpoint: &Endpoint, taken: &BTreeSet<Ipv4Addr>, last: Option<Ipv4Addr>) -> Result<Ipv4Addr, PlainError> {
     match endpoint.fixed {
         Some(address) if !network.allows(address) => {
-            Err(PlainError::Invalid(format!("network {} cannot give the address {address}", network.name)))
+            Err(PlainError::Invalid(format!("the address {address} cannot be assigned in network {}", network.name)))
         }
         Some(address) if taken.contains(&address) => Err(PlainError::Forbidden(format!("Address already in use: {address}"))),
         Some(address) => Ok(address),

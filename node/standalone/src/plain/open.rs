@@ -1,4 +1,5 @@
-//! The beginning: reads what is on disk, and goes on with each container where the last daemon left it. Of what runs, the runtime knows more.
+//! Opens the engine: loads its state from disk and resumes each container where the previous daemon
+//! left off. The runtime is authoritative for which containers are running.
 
 use std::sync::{Arc, Mutex};
 
@@ -11,10 +12,10 @@ use crate::shelf::Shelf;
 use crate::{BRIDGE, Container, Network, Phase, PlainError, Restart, Volume};
 
 impl Plain {
-    /// See the module.
+    /// Loads the saved containers, networks and volumes, and resumes the containers.
     ///
     /// # Errors
-    /// When its folder cannot be used.
+    /// Fails if the state directory cannot be used.
     pub async fn open(config: PlainConfig) -> Result<Arc<Self>, PlainError> {
         let shelf = |name: &str| Shelf::open(config.dir.join(name));
         let (containers, networks, volumes) = (shelf("containers")?, shelf("networks")?, shelf("volumes")?);
@@ -54,7 +55,7 @@ impl Plain {
         if let (ContainerPhase::Running, false, Ok(record)) =
             (observed.phase, container.state.phase.has_process(), self.runtime().record(container.task))
         {
-            // The last daemon ended between the start and its note.
+            // The previous daemon exited after starting the container but before saving its state.
             container.state.addresses = record.config.addresses.clone();
             container.state.begin(&record, &observed, observed.at.0.saturating_mul(1_000_000));
         }
@@ -68,7 +69,8 @@ impl Plain {
         book.containers.insert(container.id.clone(), Entry::new(container, image));
     }
 
-    /// Nothing of this keeps a daemon from running its tasks.
+    /// Removes orphaned containers, creates the default network and updates the data path. Errors
+    /// are only logged, so that the daemon can still run tasks.
     async fn tidy(&self) {
         let mut outcomes = Vec::new();
         for task in self.runtime().standalones().into_iter().filter(|task| !self.containers.has(&task.to_string())) {
@@ -78,7 +80,7 @@ impl Plain {
             outcomes.push(self.add_network(Network::named(BRIDGE)).await.map(drop));
         }
         outcomes.push(self.tell_data_path().await);
-        outcomes.into_iter().filter_map(Result::err).for_each(|error| tracing::warn!(%error, "plain containers may lack something"));
+        outcomes.into_iter().filter_map(Result::err).for_each(|error| tracing::warn!(%error, "a startup step for standalone containers failed"));
     }
 
     async fn resume(self: Arc<Self>, entry: Arc<Entry>) {
@@ -86,7 +88,7 @@ impl Plain {
         let outcome = match now.state.phase {
             Phase::Running => return self.attend(entry).await,
             Phase::Paused => {
-                // The runtime has let it go on.
+                // The runtime thawed the container at startup, so pause it again.
                 let now = entry.change(|now| now.state.phase = Phase::Running);
                 drop(self.pause(&now).await);
                 return self.attend(entry).await;
@@ -98,7 +100,7 @@ impl Plain {
             Phase::Created | Phase::Exited => Ok(()),
         };
         if let Err(error) = outcome {
-            tracing::warn!(%error, container = now.wish.name, "it could not go on where the last daemon left it");
+            tracing::warn!(%error, container = now.wish.name, "failed to resume a container after the daemon restarted");
         }
     }
 }

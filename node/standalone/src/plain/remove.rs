@@ -1,4 +1,4 @@
-//! Takes a container away, with its files, its log and its name.
+//! Removes containers, including their files, logs and names.
 
 use cluster_runtime::Runtime as _;
 
@@ -7,10 +7,11 @@ use super::entry::Entry;
 use crate::{Container, Phase, PlainError};
 
 impl Plain {
-    /// Removes it; with `force` also one that runs, with `volumes` also those that were made for it. That of a task is only killed: its agent removes it.
+    /// Removes a container. `force` kills it if it is running, and `volumes` also removes its
+    /// anonymous volumes. A task's container is only killed, because the agent removes it.
     ///
     /// # Errors
-    /// When it runs, or the disk fails.
+    /// Fails if the container is running without `force`, or on an I/O error.
     pub async fn remove(&self, container: &Container, force: bool, volumes: bool) -> Result<(), PlainError> {
         if force && container.is_task && container.state.phase.is_up() {
             return self.end(container).await;
@@ -19,7 +20,7 @@ impl Plain {
         if force {
             self.end(container).await?;
         }
-        // Its end may have removed it.
+        // The exit may have removed the container automatically.
         let Ok(_turn) = entry.turn().await else { return Ok(()) };
         let advice = match entry.now().state.phase {
             Phase::Paused => "paused and must be unpaused first",
@@ -30,16 +31,16 @@ impl Plain {
         Err(PlainError::Conflict(format!("cannot remove container \"/{}\": container is {advice}", container.wish.name)))
     }
 
-    /// Removes all of them. Their volumes stay.
+    /// Removes all standalone containers but keeps their volumes.
     pub async fn clear(&self) {
         for container in self.containers() {
             if let Err(error) = self.remove(&container, true, false).await {
-                tracing::warn!(%error, container = container.wish.name, "it could not be removed");
+                tracing::warn!(%error, container = container.wish.name, "failed to remove a container");
             }
         }
     }
 
-    /// Removes one that does not run, in somebody's turn.
+    /// Removes a stopped container. The caller must hold its operation lock.
     pub(super) async fn take_away(&self, entry: &Entry, volumes: bool) -> Result<(), PlainError> {
         let phase = entry.now().state.phase;
         entry.change(|now| now.state.phase = Phase::Removing);
@@ -51,14 +52,15 @@ impl Plain {
         Ok(())
     }
 
-    /// Its file goes first: the next daemon removes what the runtime has without one.
+    /// Deletes a container's resources. Its state file goes first, because after a crash the next
+    /// daemon removes containers that have none.
     pub(super) async fn discard(&self, entry: &Entry, volumes: bool) -> Result<(), PlainError> {
         let now = entry.now();
         self.containers.forget(&now.task.to_string())?;
         self.runtime().remove(now.task).await?;
         self.book().containers.remove(&now.id);
         for volume in now.wish.anonymous.iter().filter(|_| volumes) {
-            // Another container may have taken it over.
+            // This fails if another container uses the volume.
             drop(self.remove_volume(volume).await);
         }
         Ok(())

@@ -1,4 +1,5 @@
-//! Starts a container: gives it addresses, names and ports, then a process, and somebody who attends it.
+//! Starts a container: allocates its addresses, DNS names and ports, launches its process and
+//! starts supervising it.
 
 use std::sync::Arc;
 
@@ -11,10 +12,10 @@ use super::entry::Entry;
 use crate::{Container, Health, Phase, PlainError, State, now_ns};
 
 impl Plain {
-    /// Starts it; false when it runs already.
+    /// Starts a container. Returns false if it is already running.
     ///
     /// # Errors
-    /// Why its program does not run. That counts as an end: who waits for one or is attached hears of it.
+    /// Fails if the command cannot be run. That counts as an exit for waiting and attached clients.
     pub async fn start(self: &Arc<Self>, container: &Container) -> Result<bool, PlainError> {
         let entry = self.entry(container)?;
         let mut turn = entry.turn().await?;
@@ -35,7 +36,7 @@ impl Plain {
         outcome.map(|()| true)
     }
 
-    /// Starts it in somebody's turn.
+    /// Starts a container. The caller must hold its operation lock.
     pub(super) async fn launch(self: &Arc<Self>, entry: &Arc<Entry>) -> Result<(), PlainError> {
         let outcome = self.run(entry).await;
         match &outcome {
@@ -56,7 +57,8 @@ impl Plain {
         let now = self.take_addresses(entry).await?;
         now.wish.spec.container.mounts.iter().try_for_each(|mount| self.check_volume(mount))?;
         self.runtime().renew(&now.config(beside)).await?;
-        // Clients ask for the log since this moment, so it is before the first line.
+        // Take the time before the start, because clients request logs since then and must get the
+        // first line.
         let started_ns = now_ns();
         let mut callers = entry.take_callers();
         match callers.next() {
@@ -64,7 +66,7 @@ impl Plain {
             None => self.runtime().start(now.task, &[]).await?,
         }
         for caller in callers {
-            // It may have ended already.
+            // The container may have exited already.
             drop(self.runtime().attach(now.task).await.map(|execution| caller.send(execution)));
         }
         let (record, observed) = (self.runtime().record(now.task)?, self.runtime().observe(now.task).await?);
@@ -72,7 +74,7 @@ impl Plain {
         Ok(())
     }
 
-    /// The container whose network it shares.
+    /// Returns the container whose network namespace this one shares.
     async fn beside(&self, container: &Container) -> Result<Option<TaskId>, PlainError> {
         let Some(reference) = container.wish.spec.sidecar_of() else { return Ok(None) };
         let other = self.find(reference).await?;
@@ -85,7 +87,8 @@ impl Plain {
     async fn not_started(&self, entry: &Entry, error: &PlainError) {
         drop(entry.take_callers());
         let now = entry.now();
-        // A first process that could not become the program ends by itself. What was prepared in vain gives its network back.
+        // A PID 1 that failed to execute the command exits by itself. Preparing the container again
+        // releases its network.
         self.runtime().ended(now.task).await;
         drop(self.runtime().renew(&now.at_rest()).await);
         entry.change(|Container { state, .. }| {
@@ -96,7 +99,7 @@ impl Plain {
     }
 }
 
-/// The code of a container whose start failed, as a shell would give it.
+/// Returns the exit code for a start error, following shell conventions.
 #[must_use]
 pub fn start_code(error: &str) -> i32 {
     let codes =
@@ -105,7 +108,7 @@ pub fn start_code(error: &str) -> i32 {
 }
 
 impl State {
-    /// It has a new process.
+    /// Updates the state for a newly started process.
     pub(super) fn begin(&mut self, record: &Record, observed: &Observed, started_ns: u64) {
         (self.phase, self.pid, self.started_ns) = (Phase::Running, observed.container.pid.unwrap_or_default(), started_ns);
         (self.error, self.is_out_of_memory) = (String::new(), false);
@@ -115,7 +118,7 @@ impl State {
 }
 
 impl Container {
-    /// What the runtime is to start.
+    /// Returns the runtime configuration for starting the container.
     fn config(&self, beside: Option<TaskId>) -> ContainerConfig {
         let is_cut_off = self.wish.spec.network == NetworkMode::Default && self.state.addresses.is_empty();
         let network = if is_cut_off { NetworkMode::None } else { self.wish.spec.network.clone() };
@@ -123,7 +126,7 @@ impl Container {
         ContainerConfig { spec, ports: self.wish.ports.clone(), addresses: self.state.addresses.clone(), beside, ..self.at_rest() }
     }
 
-    /// What the runtime has of it while it does not run: it takes nothing of the host's network or devices.
+    /// Returns the runtime configuration for a stopped container, which uses no network or devices.
     pub(super) fn at_rest(&self) -> ContainerConfig {
         let mut spec = TaskSpec { network: NetworkMode::None, ..self.wish.spec.clone() };
         spec.container.isolation = Default::default();

@@ -1,4 +1,5 @@
-//! Ends a container's process, or holds it. Nobody waits for an end in his turn: another one may want to kill what does not stop.
+//! Stops, kills, pauses and unpauses containers. The operation lock is not held while waiting for
+//! an exit, so that another client can kill a container that does not stop.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,23 +12,23 @@ use crate::{Container, Phase, PlainError};
 
 const SIGKILL: i32 = 9;
 const SIGTERM: i32 = 15;
-/// How long a killed container may take to end.
+/// How long to wait for a killed container to exit.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// How a container is stopped; what is absent is as it was made.
+/// The options for stopping a container. Unset fields default to the container's configuration.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Stop {
-    /// What asks it to.
+    /// The stop signal.
     pub signal: Option<i32>,
-    /// How long it may take until it is killed.
+    /// The grace period before SIGKILL.
     pub grace: Option<Duration>,
 }
 
 impl Plain {
-    /// Stops it, and returns when it has ended; false when it did not run.
+    /// Stops a container and waits for it to exit. Returns false if it was not running.
     ///
     /// # Errors
-    /// When not even SIGKILL ends it.
+    /// Fails if the container does not exit even after SIGKILL.
     pub async fn stop(&self, container: &Container, how: Stop) -> Result<bool, PlainError> {
         let Some(before) = self.send(container, how.signal.unwrap_or_else(|| stop_signal(container)), true).await? else {
             return Ok(false);
@@ -39,10 +40,10 @@ impl Plain {
         Ok(true)
     }
 
-    /// Stops it if it runs, and starts it.
+    /// Stops a container if it is running, and then starts it.
     ///
     /// # Errors
-    /// As [`Plain::stop`] and [`Plain::start`].
+    /// See [`StandaloneEngine::stop`] and [`StandaloneEngine::start`].
     pub async fn restart(self: &Arc<Self>, container: &Container, how: Stop) -> Result<(), PlainError> {
         self.entry(container)?.turn().await?.comes_back = true;
         self.stop(container, how).await?;
@@ -51,10 +52,10 @@ impl Plain {
         Ok(())
     }
 
-    /// Sends it a signal. With none it is killed, and this returns when it has ended.
+    /// Sends a signal to a container. For SIGKILL, the default, this waits until it has exited.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Fails if the container is not running.
     pub async fn kill(&self, container: &Container, signal: Option<i32>) -> Result<(), PlainError> {
         let signal = signal.unwrap_or(SIGKILL);
         let sent = self.send(container, signal, signal == SIGKILL || signal == stop_signal(container)).await?;
@@ -62,7 +63,7 @@ impl Plain {
         if signal == SIGKILL { timeout(PATIENCE, self.end_of(&before)).await.map_err(|_| stuck(container)) } else { Ok(()) }
     }
 
-    /// Kills it if it runs, and waits for its end.
+    /// Kills a container if it is running, and waits for it to exit.
     pub(super) async fn end(&self, container: &Container) -> Result<(), PlainError> {
         match self.send(container, SIGKILL, true).await {
             Ok(Some(before)) => timeout(PATIENCE, self.end_of(&before)).await.map_err(|_| stuck(container)),
@@ -71,7 +72,8 @@ impl Plain {
         }
     }
 
-    /// Sends a signal, and gives the container as it was then; none when it did not run. One that is to stop does not start again.
+    /// Sends a signal and returns the container's state at that moment, or `None` if it was not
+    /// running. `stops` also suspends its restart policy.
     async fn send(&self, container: &Container, signal: i32, stops: bool) -> Result<Option<Arc<Container>>, PlainError> {
         if container.is_task {
             return Ok(self.runtime().signal(container.task, signal).ok().map(|()| Arc::new(container.clone())));
@@ -81,7 +83,7 @@ impl Plain {
         if !entry.now().state.phase.is_up() {
             return Ok(None);
         }
-        // One that has just ended needs none.
+        // This fails harmlessly if the container has just exited.
         drop(self.runtime().signal(container.task, signal));
         let now = entry.change(|Container { state, .. }| {
             state.is_stopped |= stops;
@@ -99,7 +101,7 @@ impl Plain {
         Ok(Some(now))
     }
 
-    /// Waits for the end of the process that a container had.
+    /// Waits for the process that the container had in `before` to exit.
     async fn end_of(&self, before: &Container) {
         match self.entry(before) {
             Ok(entry) => drop(entry.until(|state| !state.phase.has_process() || state.ends > before.state.ends).await),
@@ -107,10 +109,10 @@ impl Plain {
         }
     }
 
-    /// Holds all of its processes where they are.
+    /// Freezes all processes of a container.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Fails if the container is not running.
     pub async fn pause(&self, container: &Container) -> Result<(), PlainError> {
         let entry = self.entry(container)?;
         let mut turn = entry.turn().await?;
@@ -124,10 +126,10 @@ impl Plain {
         Ok(())
     }
 
-    /// Lets them go on.
+    /// Resumes a paused container.
     ///
     /// # Errors
-    /// When it is not paused.
+    /// Fails if the container is not paused.
     pub async fn unpause(&self, container: &Container) -> Result<(), PlainError> {
         let entry = self.entry(container)?;
         let mut turn = entry.turn().await?;
@@ -143,5 +145,5 @@ fn stop_signal(container: &Container) -> i32 {
 }
 
 fn stuck(container: &Container) -> PlainError {
-    PlainError::Failed(format!("container {} does not end after SIGKILL: one of its processes may wait for a disk", container.id))
+    PlainError::Failed(format!("container {} did not exit after SIGKILL: a process may be blocked on disk I/O", container.id))
 }

@@ -1,4 +1,5 @@
-//! The containers of tasks, shown as plain ones: people find them with `docker ps`, and enter them. They are read from the runtime each time.
+//! Presents the containers of tasks like standalone containers, so that `docker ps` and
+//! `docker exec` work on them. They are read from the runtime on each request.
 
 use std::sync::Arc;
 
@@ -37,7 +38,7 @@ fn shown(record: Record, observed: &Observed) -> Container {
     Container { task, id: container_id(task), created_ns: at_ns, wish, state, is_task: true }
 }
 
-/// Its spec with the image's part in it, and the labels that swarm gives.
+/// Returns the task's spec with the image's defaults and Swarm's labels applied.
 fn spec(Record { config, image, hostname, .. }: &Record, name: &str) -> TaskSpec {
     let mut spec = TaskSpec::clone(&config.spec);
     let container = &mut spec.container;

@@ -1,4 +1,5 @@
-//! The volumes of a host: those that were made here, and those that services have left here. Their data is the runtime's.
+//! Manages a host's volumes, both those created through the Docker API and those of services. The
+//! runtime stores their data.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -14,7 +15,7 @@ use crate::container::is_name;
 use crate::{Container, PlainError, Volume, now_ns};
 
 impl Plain {
-    /// All of them, by name.
+    /// Returns all volumes, sorted by name.
     #[must_use]
     pub fn volumes(&self) -> Vec<Volume> {
         let folders = std::fs::read_dir(self.runtime().volumes_dir()).into_iter().flatten().flatten();
@@ -25,10 +26,10 @@ impl Plain {
         names.iter().filter_map(|name| self.volume(name).ok()).collect()
     }
 
-    /// The one with a name.
+    /// Finds a volume by name.
     ///
     /// # Errors
-    /// When there is none.
+    /// Fails if it does not exist.
     pub fn volume(&self, name: &str) -> Result<Volume, PlainError> {
         let of_service = || {
             let made = std::fs::metadata(self.volume_path(name)).ok().filter(|_| is_name(name))?.created().unwrap_or(UNIX_EPOCH);
@@ -39,16 +40,16 @@ impl Plain {
         own.or_else(of_service).ok_or_else(|| PlainError::Missing(format!("get {name}: no such volume")))
     }
 
-    /// Where its data is, from its first use on.
+    /// Returns a volume's data directory, which is created on first use.
     #[must_use]
     pub fn volume_path(&self, name: &str) -> PathBuf {
         self.runtime().volumes_dir().join(name).join("data")
     }
 
-    /// Makes one; one of that name that is there stays as it is.
+    /// Creates a volume. An existing volume with that name is returned unchanged.
     ///
     /// # Errors
-    /// When its name is none, or the disk fails.
+    /// Fails if the name or an option is invalid, or on an I/O error.
     pub async fn create_volume(&self, volume: Volume) -> Result<Volume, PlainError> {
         let _one = self.storing.lock().await;
         self.add_volume(volume).await
@@ -75,15 +76,15 @@ impl Plain {
         Ok(volume)
     }
 
-    /// Deletes one that no container has, with its data.
+    /// Removes a volume and its data.
     ///
     /// # Errors
-    /// When one has it, or it is a service's.
+    /// Fails if a container uses the volume or it belongs to a service.
     pub async fn remove_volume(&self, name: &str) -> Result<(), PlainError> {
         let _one = self.storing.lock().await;
         let refused = |why: String| PlainError::Conflict(format!("remove {name}: {why}"));
         if self.volume(name)?.is_clusters {
-            return Err(refused(format!("a service has made it, so the managers remove it: cluster volume rm {name}")));
+            return Err(refused(format!("the volume belongs to a service; remove it with: cluster volume rm {name}")));
         }
         let users: Vec<String> = self.book().all().filter(|container| container.uses(name)).map(|container| container.id.clone()).collect();
         if !users.is_empty() {
@@ -96,7 +97,8 @@ impl Plain {
         Ok(())
     }
 
-    /// Gives a new container its volumes, and enters it in the book: from then on nobody removes them.
+    /// Creates a new container's volumes and adds it to the index, which protects them from
+    /// removal.
     pub(super) async fn take_volumes(&self, entry: &Arc<Entry>) -> Result<Arc<Container>, PlainError> {
         let _one = self.storing.lock().await;
         let mut mounts = entry.now().wish.spec.container.mounts.clone();
@@ -113,12 +115,14 @@ impl Plain {
         Ok(now)
     }
 
-    /// The managers know nothing of plain containers, and may have removed or moved a service's volume that one has. An empty one in its place would hide that.
+    /// Checks that a mounted volume still exists. The managers do not track standalone containers,
+    /// so they may have removed or moved a service's volume. Creating an empty one would hide the
+    /// loss.
     pub(super) fn check_volume(&self, mount: &Mount) -> Result<(), PlainError> {
         let MountKind::Volume(volume) = &mount.kind else { return Ok(()) };
         let gone = |_| {
             PlainError::Conflict(format!(
-                "its volume {0} is no longer on this host; for an empty one: docker volume create {0}",
+                "volume {0} is no longer on this host; to start with an empty volume, run: docker volume create {0}",
                 volume.name
             ))
         };
