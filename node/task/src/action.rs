@@ -1,21 +1,23 @@
-//! What the machine asks of a runtime, and how that went.
+//! The actions that the state machine requests from a container runtime, and their outcomes.
 
-/// One verb of a runtime. All are idempotent, so one that was cut short by a crash is simply asked again.
+/// A container runtime operation. All operations are idempotent, so an operation that a crash
+/// interrupted is repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Action {
-    /// Fetch the image, make the root file system.
+    /// Pull the image and create the root file system.
     Prepare,
     /// Start the prepared container.
     Start,
     /// Ask the container to stop.
     Stop,
-    /// Remove every trace of it.
+    /// Remove the container and all its files.
     Remove,
 }
 
 impl Action {
-    /// Whether the memory that came with the action must be on disk before it is carried out. Only the image and the root file system may
-    /// come into being unrecorded: making them again does no harm.
+    /// Returns whether the task's [`TaskMemory`](crate::TaskMemory) must be on disk before the
+    /// action runs. Only `Prepare` may run unrecorded, because pulling the image and creating the
+    /// root file system again is harmless.
     #[must_use]
     pub fn needs_memory_saved(self) -> bool {
         match self {
@@ -24,7 +26,7 @@ impl Action {
         }
     }
 
-    /// The word for logs.
+    /// Returns the action's name for log messages.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -36,13 +38,13 @@ impl Action {
     }
 }
 
-/// How an action went.
+/// The result of an action.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// The runtime did it, or had done it before.
+    /// The action succeeded, or had already been performed.
     Done,
-    /// This host cannot run it and would fail again, as the text says.
+    /// This host cannot run the task, and a retry would fail too. Contains the error message.
     Rejected(String),
-    /// It failed, as the text says.
+    /// The action failed. Contains the error message.
     Failed(String),
 }

@@ -1,42 +1,45 @@
-//! The fence: which manager's word counts. A session speaks for one (incarnation, term); one that is older than any before it is refused
-//! (failures A17, C14, D1), and a gap in its sequence ends it, since the next session begins with the full set. Pure; the agent's session
-//! asks it for every message.
+//! Fencing of stale leaders.
+//!
+//! Each session belongs to one (incarnation, term) pair. A session whose pair is lower than one
+//! that the node has already accepted is rejected. A gap in the sequence numbers ends the session,
+//! which is safe because the next session starts with the full set of assignments. The agent's
+//! session checks every message with these pure functions.
 
 use cluster_types::SessionStamp;
 
-/// The highest (incarnation, term) that this node has obeyed.
+/// The highest (incarnation, term) pair that this node has accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Fence {
-    /// Recoveries of the cluster.
+    /// The cluster's incarnation, which increases with each recovery from a lost quorum.
     pub incarnation: u64,
     /// The leader's term.
     pub term: u64,
 }
 
-/// Why a message is not obeyed.
+/// The reason why a message from a manager is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// An older leader speaks.
-    #[error("it speaks for an old leader: incarnation {} term {}, and this node has obeyed incarnation {} term {}", .told.incarnation, .told.term, .obeyed.incarnation, .obeyed.term)]
+    /// The message comes from a stale leader.
+    #[error("message from a stale leader (incarnation {}, term {}): this node has already accepted incarnation {}, term {}", .told.incarnation, .told.term, .obeyed.incarnation, .obeyed.term)]
     Stale {
-        /// For whom it speaks.
+        /// The incarnation and term of the message.
         told: Fence,
-        /// Whom the node has obeyed.
+        /// The highest incarnation and term that the node has accepted.
         obeyed: Fence,
     },
-    /// A session speaks for one leader only.
+    /// The leader changed during the session. A session belongs to a single leader.
     #[error("the leader changed to term {} within the session", .0.term)]
     Changed(Fence),
-    /// Something got lost, or came twice.
-    #[error("assignment {told} came after {last}")]
+    /// A message was lost or duplicated.
+    #[error("assignment {told} is out of sequence: the previous one was {last}")]
     Gap {
-        /// The last one that was obeyed.
+        /// The sequence number of the last accepted message.
         last: u64,
-        /// The one that came.
+        /// The sequence number of the rejected message.
         told: u64,
     },
-    /// Nobody says whose word it is.
-    #[error("a message has no stamp")]
+    /// The message has no stamp that identifies its leader.
+    #[error("the message has no session stamp")]
     Unstamped,
 }
 
@@ -46,7 +49,7 @@ impl Fence {
     }
 }
 
-/// The order of one session.
+/// Checks the leader and the order of the messages in one session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sequence {
     fence: Fence,
@@ -54,10 +57,10 @@ pub struct Sequence {
 }
 
 impl Sequence {
-    /// Begins a session with its first stamp, and raises the fence to it.
+    /// Starts a session with its first stamp and raises the fence to that stamp.
     ///
     /// # Errors
-    /// When it is an older leader's.
+    /// Fails if the stamp belongs to a stale leader.
     pub fn begin(fence: &mut Fence, stamp: SessionStamp) -> Result<Self, Refused> {
         let told = Fence::of(stamp);
         if told < *fence {
@@ -67,10 +70,10 @@ impl Sequence {
         Ok(Self { fence: told, last: 0 })
     }
 
-    /// Whether a message that is no assignment may be obeyed.
+    /// Checks the stamp of a message other than an assignment.
     ///
     /// # Errors
-    /// Why it may not.
+    /// Fails if the stamp's incarnation or term differs from the session's.
     pub fn check(&self, stamp: SessionStamp) -> Result<(), Refused> {
         let told = Fence::of(stamp);
         match told.cmp(&self.fence) {
@@ -80,10 +83,10 @@ impl Sequence {
         }
     }
 
-    /// Whether a piece of an assignment may be obeyed: it must be the next one.
+    /// Checks the stamp of an assignment chunk and advances the sequence number.
     ///
     /// # Errors
-    /// Why it may not.
+    /// Fails if the stamp belongs to another leader or is not the next in the sequence.
     pub fn advance(&mut self, stamp: SessionStamp) -> Result<(), Refused> {
         self.check(stamp)?;
         if stamp.sequence != self.last + 1 {
@@ -109,7 +112,7 @@ mod tests {
         assert!(matches!(Sequence::begin(&mut fence, stamp(1, 9, 0)), Err(Refused::Stale { .. })));
         assert_eq!(fence, Fence { incarnation: 2, term: 5 });
         assert!(Sequence::begin(&mut fence, stamp(2, 5, 0)).is_ok());
-        // A recovery may begin its terms anew.
+        // Terms may start over after a recovery.
         assert!(Sequence::begin(&mut fence, stamp(3, 1, 0)).is_ok());
         assert_eq!(fence, Fence { incarnation: 3, term: 1 });
     }

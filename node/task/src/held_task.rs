@@ -1,5 +1,8 @@
-//! What an agent holds of one task, and one turn of it: whether its container is looked at first, and else what is to be saved, told and
-//! done. It carries nothing out: the agent's worker does, and the simulation's.
+//! The agent's state for one task.
+//!
+//! [`TrackedTask::advance`] decides whether the container must be inspected first, and otherwise
+//! what to save, report and execute. It has no side effects: the agent's worker or the simulation
+//! performs the effects that it returns.
 
 use std::sync::Arc;
 
@@ -7,78 +10,83 @@ use cluster_types::{Check, DesiredState, Observed, TaskAssignment, TaskState, Ta
 
 use crate::{Action, Outcome, TaskMemory, Verdict, step};
 
-/// One task of a node.
+/// The state of one task on a node.
 #[derive(Debug, Default)]
 pub struct HeldTask {
-    /// None when nobody wants the task any more.
+    /// The task's assignment, or `None` if the task is no longer assigned to this node.
     pub assignment: Option<Arc<TaskAssignment>>,
-    /// What is remembered of it.
+    /// The state that is kept between steps.
     pub memory: TaskMemory,
-    /// What was last seen of its container, in the agent's time.
+    /// The last observed state of the container, with its timestamp converted to the agent's clock.
     pub observed: Observed,
-    /// When that began by the host's clock.
+    /// The wall-clock time at which the observed state began.
     began: Timestamp,
-    /// The container must be looked at before the next step.
+    /// Whether the container must be inspected before the next step.
     pub stale: bool,
-    /// What the runtime is doing for it now.
+    /// The runtime operation that is in progress for the task.
     pub busy: Option<Busy>,
-    /// When it has its next turn though nothing happens.
+    /// The time at which to advance the task even if no event occurs.
     pub wake_at: Option<Timestamp>,
-    /// The memory changed since it was last reported and written.
+    /// Whether `memory` has changed since it was last reported and saved.
     changed: bool,
 }
 
-/// What the runtime does for a task.
+/// An operation that the runtime is performing for a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Busy {
-    /// It looks at the container.
+    /// The runtime is inspecting the container.
     Looking,
-    /// It carries an action out.
+    /// The runtime is executing an action.
     Acting(Action),
 }
 
-/// What comes of a turn. All empty: there is nothing to do now.
+/// The effects that [`TrackedTask::advance`] asks its caller to perform. The default value means
+/// that there is nothing to do.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Turn {
-    /// The container is to be looked at; nothing else is to be done before.
+    /// Whether the container must be inspected before anything else is done.
     pub look: bool,
-    /// The memory is to be written.
+    /// Whether the task's memory must be saved.
     pub remember: bool,
     /// The status to report.
     pub report: Option<TaskStatus>,
-    /// Nobody wants the task and nothing is left of it: it may be let go.
+    /// Whether the task is unassigned and has no container, so that it can be dropped.
     pub forgotten: bool,
-    /// What to ask the runtime, once the memory is written where [`Action::needs_memory_saved`].
+    /// The action to execute. If [`Action::needs_memory_saved`] is true, the memory must be saved
+    /// first.
     pub action: Option<Action>,
-    /// The probe to run, beside whatever else happens.
+    /// The probe to run, concurrently with any other work.
     pub probe: Option<Check>,
 }
 
 impl HeldTask {
-    /// A task that may have a container, of which nothing is known.
+    /// Creates a task whose container, if it has one, has not been inspected yet.
     #[must_use]
     pub fn unseen() -> Self {
         Self { stale: true, ..Self::default() }
     }
 
-    /// A task of an earlier life of the agent, which has a container when that is `present`.
+    /// Restores a task from a previous run of the agent. `present` is true if the task has a
+    /// container.
     #[must_use]
     pub fn adopted(assignment: Option<Arc<TaskAssignment>>, memory: TaskMemory, present: bool) -> Self {
         Self { assignment, memory, stale: present, ..Self::default() }
     }
 
-    /// Remembers that the host restarted; whether that matters to the task.
+    /// Records that the host rebooted. Returns whether the task is affected because it was starting
+    /// or running.
     pub fn mark_rebooted(&mut self) -> bool {
         let ran = (TaskState::Starting..=TaskState::Running).contains(&self.memory.status.state);
         self.memory.rebooted |= ran;
         ran
     }
 
-    /// Steps the task, unless the runtime is busy with it or its container must be looked at first.
+    /// Steps the task, unless a runtime operation is in progress or the container must be inspected
+    /// first.
     pub fn turn(&mut self, now: Timestamp) -> Turn {
         self.wake_at = None;
         match self.busy {
-            // The end of what it does makes it ready again.
+            // The task is advanced again when the operation finishes.
             Some(busy) if !self.ends_while_preparing(busy) => return Turn::default(),
             None if self.stale => {
                 (self.busy, self.stale) = (Some(Busy::Looking), false);
@@ -105,7 +113,8 @@ impl HeldTask {
         Turn { action: next.action, probe: next.probe, ..told }
     }
 
-    /// The runtime is no longer busy with the task: how the action went, if it was not a look.
+    /// Records that the runtime operation has finished. `acted` is the action and its outcome, or
+    /// `None` after an inspection.
     pub fn rest(&mut self, acted: Option<(Action, Outcome)>, now: Timestamp) {
         self.busy = None;
         if let Some((action, outcome)) = acted {
@@ -115,20 +124,24 @@ impl HeldTask {
         }
     }
 
-    /// The container was looked at, at `now`, when the host's clock said `wall`. What it has been since is told by that clock, which somebody may
-    /// set: it is taken into the agent's time once, when it is new.
+    /// Records the observed state of the container. `now` is the agent's time and `wall` is the
+    /// wall-clock time of the same instant.
+    ///
+    /// The observation's timestamp comes from the wall clock, which an operator can change, so it
+    /// is converted to the agent's clock only once, when it first appears.
     pub fn see(&mut self, observed: Observed, wall: Timestamp, now: Timestamp) {
         let at = if observed.at == self.began { self.observed.at } else { observed.at.shifted(wall, now) };
         self.began = observed.at;
         self.observed = Observed { at, ..observed };
     }
 
-    /// A probe ended.
+    /// Records the result of a probe.
     pub fn probed(&mut self, check: Check, verdict: &Verdict, now: Timestamp) {
         self.changed |= self.memory.record_probe(check, verdict, now);
     }
 
-    /// A task that is no longer wanted ends at once, even while its image is still being fetched: nobody waits for a download.
+    /// Returns whether the task was stopped or unassigned while its image is being pulled. Such a
+    /// task ends immediately instead of waiting for the download.
     fn ends_while_preparing(&self, busy: Busy) -> bool {
         let unwanted = self.assignment.as_ref().is_none_or(|assignment| assignment.desired > DesiredState::Running);
         busy == Busy::Acting(Action::Prepare) && unwanted

@@ -1,7 +1,9 @@
-//! The task machine of a node: what is wanted, what is observed and what is remembered become the next action and a status.
+//! The task state machine of a node. From a task's desired state, its observed container and its
+//! stored state, it computes the next action and the status to report.
 //!
-//! Pure: it reads no clock and touches nothing. The agent's worker carries the actions out and hands their outcomes back; the simulation
-//! drives the same functions. It does not know managers, sessions or runtimes.
+//! The crate is pure: it reads no clock and performs no I/O. The agent's worker executes the
+//! actions and passes their outcomes back, and the simulation drives the same functions. The crate
+//! has no knowledge of managers, sessions or runtimes.
 
 pub mod action;
 pub mod fence;

@@ -1,4 +1,5 @@
-//! What is remembered of a task between two steps: the part that survives a restart of the agent, and the part that does not need to.
+//! The state of a task that is kept between steps. Part of it is persisted and survives a restart
+//! of the agent.
 
 use std::time::Duration;
 
@@ -8,40 +9,45 @@ use serde::{Deserialize, Serialize};
 use crate::probe::Probing;
 use crate::{Action, Outcome};
 
-/// Pause after a first attempt that did not bring the task on; doubles up to [`MAX_PAUSE`].
+/// The delay after the first attempt that made no progress. It doubles up to [`MAX_BACKOFF`].
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
-/// Longest pause between two attempts.
+/// The maximum delay between two attempts.
 const MAX_PAUSE: Duration = Duration::from_secs(60);
-/// A stop is asked for again after this long: the runtime's own grace timer may have died with an earlier agent.
+/// The interval at which a stop is repeated, because the runtime's grace timer may have been lost
+/// when a previous agent exited.
 const STOP_AGAIN: Duration = Duration::from_secs(30);
 
-/// What is remembered of a task.
+/// The state of a task that is kept between steps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskMemory {
-    /// The status last told.
+    /// The most recently reported status.
     pub status: TaskStatus,
-    /// Whether a running container was asked to stop: its end is then no failure.
+    /// Whether the running container was asked to stop. If so, its exit is not a failure.
     pub stop_asked: bool,
-    /// The host has restarted since the container was started: whatever ran then is gone. Set by the agent when it loads the memory.
+    /// Whether the host has rebooted since the container was started, which killed its processes.
+    /// The agent sets this when it loads the memory.
     #[serde(default)]
     pub rebooted: bool,
-    /// The last action since the task last made progress. Forgotten by a restart, so that a restarted agent tries at once.
+    /// The last action attempted since the task made progress. It is not persisted, so a restarted
+    /// agent retries immediately.
     #[serde(skip)]
     pub(crate) attempt: Option<Attempt>,
-    /// How the probes of its container stand. Forgotten by a restart, so that a restarted agent probes at once.
+    /// The state of the container's probes. It is not persisted, so a restarted agent probes
+    /// immediately.
     #[serde(skip)]
     pub(crate) probing: Probing,
-    /// The last lines that the container printed, which a failure takes into its status. Set by the agent before the step that sees the end.
+    /// The container's last lines of output, which are added to the status if the task fails. The
+    /// agent sets this before the step that observes the exit.
     #[serde(skip)]
     pub last_lines: Option<String>,
 }
 
-/// Attempts of one action, without progress between them.
+/// Consecutive attempts of one action that made no progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Attempt {
     pub(crate) action: Action,
     pub(crate) count: u32,
-    /// Not tried again before.
+    /// The earliest time of the next attempt.
     pub(crate) not_before: Timestamp,
 }
 
@@ -53,8 +59,8 @@ impl Default for TaskMemory {
 }
 
 impl TaskMemory {
-    /// Takes in how an action went. A failed preparation or start ends the task: the managers decide on another. A failed stop or removal
-    /// is tried again, later each time.
+    /// Records the outcome of an action. A failed prepare or start ends the task, and the managers
+    /// decide whether to replace it. A failed stop or removal is retried with exponential backoff.
     pub fn record(&mut self, action: Action, outcome: Outcome, now: Timestamp) {
         let count = match self.attempt {
             Some(attempt) if attempt.action == action => attempt.count.saturating_add(1),
@@ -69,7 +75,8 @@ impl TaskMemory {
         }
     }
 
-    /// Moves the status forward to `state`; one that is already there or further stays as it is.
+    /// Advances the status to `state`. Does nothing if the task has already reached or passed that
+    /// state.
     pub(crate) fn advance(&mut self, state: TaskState, message: &str, at: Timestamp) {
         if self.status.state < state {
             self.status.state = state;
@@ -79,7 +86,7 @@ impl TaskMemory {
         }
     }
 
-    /// Ends the task, unless it has ended before.
+    /// Moves the task to a terminal state, unless it is already in one.
     pub(crate) fn end(&mut self, state: TaskState, message: &str, error: Option<String>, at: Timestamp) {
         if !self.status.state.is_terminal() {
             self.advance(state, message, at);

@@ -1,8 +1,13 @@
-//! When a container is asked how it is, and what follows from the answers. Called by the step; the agent's worker runs the probes.
+//! Schedules health and readiness probes and evaluates their results. The step function calls this
+//! module, and the agent's worker runs the probes.
 //!
-//! A *health* check says whether the container lives: its task is running from the first pass on, and one that fails too often is stopped.
-//! A *readiness* check says whether it takes traffic, and stops nothing. There is one probe at a time for each container. How many probes
-//! failed in a row does not survive the agent: what was said of the container does, so a restart forgives at most a few failures.
+//! A *health* check tests whether the container is alive: the task counts as running after the
+//! first success, and the container is stopped after too many consecutive failures. A *readiness*
+//! check tests whether the container can receive traffic, and never stops it. At most one probe
+//! runs per container at a time.
+//!
+//! The reported health survives a restart of the agent, but the count of consecutive failures does
+//! not, so a restart discards at most a few failures.
 
 use std::time::Duration;
 
@@ -10,21 +15,22 @@ use cluster_types::{Check, Checks, ContainerPhase, HealthCheck, HealthState, Obs
 
 use crate::TaskMemory;
 
-/// Shortest pause between two probes: an image may ask for less.
+/// The minimum interval between two probes. An image may configure a shorter one.
 const MIN_PAUSE: Duration = Duration::from_millis(10);
 
-/// What a probe said. The text is what it printed and why it failed, at most `limits::PROBE_BYTES`.
+/// The result of a probe. The text holds the probe's output and the cause of a failure, and is at
+/// most `limits::PROBE_BYTES` long.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// All is well.
+    /// The probe succeeded.
     Passed(String),
-    /// It is not.
+    /// The probe failed.
     Failed(String),
-    /// The probe could not be run, which says nothing of the container.
+    /// The probe could not be run, so the container's health is unknown.
     Unknown,
 }
 
-/// The probes of a container.
+/// The state of a container's probes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Probing {
     under_way: Option<UnderWay>,
@@ -32,19 +38,20 @@ pub(crate) struct Probing {
     readiness: Course,
 }
 
-/// A probe that runs now.
+/// A probe that is in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct UnderWay {
     check: Check,
-    /// Whether a failure counts.
+    /// Whether a failure counts toward `retries`.
     counts: bool,
     retries: u32,
 }
 
-/// One check so far.
+/// The results of one check so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Course {
-    /// The end of the last probe, or the container's start before the first.
+    /// The time at which the last probe finished, or the container's start time before the first
+    /// probe.
     last: Option<Timestamp>,
     failures: u32,
     passed: bool,
@@ -59,7 +66,8 @@ impl Probing {
     }
 }
 
-/// The probe to run now, or when to look again; neither while one runs or none is called for.
+/// Returns either the probe to run now or the time at which the next probe is due. Returns neither
+/// if a probe is in progress or none is needed.
 pub(crate) fn next(observed: &Observed, memory: &mut TaskMemory, now: Timestamp) -> (Option<Check>, Option<Timestamp>) {
     let over = memory.status.state.is_terminal() || memory.stop_asked || memory.is_unhealthy();
     if observed.phase != ContainerPhase::Running || over || memory.probing.under_way.is_some() {
@@ -76,7 +84,8 @@ pub(crate) fn next(observed: &Observed, memory: &mut TaskMemory, now: Timestamp)
     (Some(check), None)
 }
 
-/// When the next probe of a check is due. The host's clock may have been put back meanwhile: what seems to lie ahead is taken as now.
+/// Returns when the next probe of a check is due. The host's clock may have been set back, so a
+/// timestamp in the future is treated as `now`.
 fn due(check: Check, how: &HealthCheck, started: Timestamp, memory: &mut TaskMemory, now: Timestamp) -> Timestamp {
     let passed = memory.has_passed(check);
     let course = memory.probing.course(check);
@@ -87,14 +96,17 @@ fn due(check: Check, how: &HealthCheck, started: Timestamp, memory: &mut TaskMem
     last.plus(pause.max(MIN_PAUSE))
 }
 
-/// Failures do not count for so long after the start. Docker's first probe comes a whole interval after it; here there are probes before,
-/// so that a container which is soon healthy is soon known to be, and they must not make it fail any earlier.
+/// Returns the period after the container's start during which failures do not count.
+///
+/// Docker runs the first probe a full interval after the start. This agent probes earlier to detect
+/// a healthy container sooner, and those extra probes must not make the container fail any earlier
+/// than in Docker.
 fn grace(how: &HealthCheck) -> Duration {
     how.start_period.max(how.interval)
 }
 
 impl TaskMemory {
-    /// Takes in what a probe said. Whether the status changed by it, and is to be reported.
+    /// Records the result of a probe. Returns whether the status changed and must be reported.
     pub fn record_probe(&mut self, check: Check, verdict: &Verdict, now: Timestamp) -> bool {
         let Some(under_way) = self.probing.under_way.take_if(|under_way| under_way.check == check) else { return false };
         self.probing.course(check).last = Some(now);
@@ -145,18 +157,20 @@ impl TaskMemory {
         }
     }
 
-    /// Whether it failed its health check, and is therefore stopped.
+    /// Returns whether the container failed its health check and must therefore be stopped.
     #[must_use]
     pub fn is_unhealthy(&self) -> bool {
         self.status.health.as_ref().is_some_and(|health| health.state == HealthState::Unhealthy)
     }
 
-    /// Whether a running container may be called running: it has no health check, or passed it.
+    /// Initializes or updates the health status of a running container. Returns whether the task
+    /// counts as running, which it does if it has no health check or has passed it.
     pub(crate) fn lives(&mut self, checks: &Checks) -> bool {
         if checks.health.is_none() && checks.readiness.is_none() {
             return true;
         }
-        // A task that was called running without a word of its health keeps its traffic.
+        // A task that was already reported as running without a health status keeps receiving
+        // traffic.
         let known = self.status.state == TaskState::Running;
         let alive = if checks.health.is_some() && !known { HealthState::Starting } else { HealthState::Healthy };
         let health = self.status.health.get_or_insert(TaskHealth { state: alive, ready: known, output: String::new() });
@@ -167,10 +181,10 @@ impl TaskMemory {
         lives
     }
 
-    /// Why an unhealthy container was stopped.
+    /// Returns the error message for a container that was stopped because it was unhealthy.
     pub(crate) fn unhealthy_error(&self) -> String {
         let text = self.status.health.as_ref().map_or("", |health| health.output.as_str());
-        let last = text.lines().rev().map(str::trim).find(|line| !line.is_empty()).unwrap_or("its health check failed");
+        let last = text.lines().rev().map(str::trim).find(|line| !line.is_empty()).unwrap_or("the health check failed");
         format!("unhealthy: {last}")
     }
 }

@@ -1,11 +1,11 @@
-//! What the tests of this crate begin with.
+//! Test fixtures for this crate.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_types::{DesiredState, ServiceId, TaskAssignment, TaskId, TaskSpec};
 
-/// A task of a service `web`, of which this is wanted.
+/// Returns an assignment for a task of the service `web` with the given desired state.
 pub(crate) fn assignment(desired: DesiredState) -> TaskAssignment {
     TaskAssignment {
         task: TaskId::from_bits(1),

@@ -1,7 +1,11 @@
-//! One step of a task: judge what is observed, then steer towards what is wanted.
+//! One step of the task state machine: update the status from the observed container, then choose
+//! the action that leads to the desired state.
 //!
-//! What always holds: the state only moves forward; a task that has ended is never started again, also when its container is gone; an
-//! action is asked for only after the memory says so, hence a crash between any two actions leads to the same end.
+//! Invariants:
+//! - The state only moves forward.
+//! - A task in a terminal state is never started again, even if its container is gone.
+//! - An action is recorded in the task's memory before it is requested, so a crash between any two
+//!   actions leads to the same final state.
 
 use std::time::Duration;
 
@@ -9,25 +13,29 @@ use cluster_types::{Check, ContainerPhase, DesiredState, Observed, TaskAssignmen
 
 use crate::{Action, TaskMemory, probe};
 
-/// What to do now.
+/// The result of one step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
-    /// What to remember from here on. Saved before the action is carried out where [`Action::needs_memory_saved`].
+    /// The updated memory. If [`Action::needs_memory_saved`] is true, it must be saved before the
+    /// action runs.
     pub memory: TaskMemory,
-    /// The status to report, when it changed.
+    /// The status to report, if it changed.
     pub status: Option<TaskStatus>,
-    /// What to ask the runtime. Its outcome goes to [`TaskMemory::record`], then the container is observed and stepped again.
+    /// The action to execute. The caller passes its outcome to [`TaskMemory::record`], inspects the
+    /// container and steps again.
     pub action: Option<Action>,
-    /// The probe to run, beside whatever else happens. What it says goes to [`TaskMemory::record_probe`], then it is stepped again.
+    /// The probe to run, concurrently with any other work. The caller passes its result to
+    /// [`TaskMemory::record_probe`] and steps again.
     pub probe: Option<Check>,
-    /// Step again then, though nothing was observed; a moment not after `now` means at once.
+    /// The time at which to step again even if nothing was observed. A time not after `now` means
+    /// immediately.
     pub wake_at: Option<Timestamp>,
-    /// Nobody wants the task and nothing is left of it: its memory may go.
+    /// Whether the task is unassigned and has no container, so that its memory can be deleted.
     pub forgotten: bool,
 }
 
-/// The next step of a task. No `assignment` means that the managers have forgotten the task: its container is stopped and removed.
-/// `now` is the host's clock.
+/// Computes the next step of a task. If `assignment` is `None`, the managers have deleted the task,
+/// and its container is stopped and removed. `now` is the current time on the host.
 #[must_use]
 pub fn step(assignment: Option<&TaskAssignment>, observed: &Observed, memory: &TaskMemory, now: Timestamp) -> Step {
     let mut memory = memory.clone();
@@ -53,7 +61,7 @@ enum Next {
     Act(Action),
 }
 
-/// What the observation says about the status.
+/// Updates the task's status from the observed container.
 fn judge(observed: &Observed, memory: &mut TaskMemory, now: Timestamp) {
     let state = memory.status.state;
     if state.is_terminal() {
@@ -82,7 +90,7 @@ fn judge(observed: &Observed, memory: &mut TaskMemory, now: Timestamp) {
     }
 }
 
-/// The container's process ended.
+/// Ends the task after its container's process has exited.
 fn ended(observed: &Observed, memory: &mut TaskMemory, at: Timestamp) {
     let code = observed.container.exit_code;
     if memory.is_unhealthy() {
@@ -96,21 +104,22 @@ fn ended(observed: &Observed, memory: &mut TaskMemory, at: Timestamp) {
     }
     let error = match (&observed.error, code) {
         (Some(error), _) => error.clone(),
-        (None, _) if observed.container.oom_killed => "killed by the kernel: it used more memory than its limit".to_owned(),
+        (None, _) if observed.container.oom_killed => "killed by the kernel: the container exceeded its memory limit".to_owned(),
         (None, Some(code)) => format!("exit code {code}"),
         (None, None) if memory.rebooted => "the host restarted".to_owned(),
-        (None, None) => "it ended, and its exit code is not known".to_owned(),
+        (None, None) => "the container exited with an unknown exit code".to_owned(),
     };
     memory.end(TaskState::Failed, "failed", Some(error), at);
 }
 
-/// It was stopped for its health, and has ended. Not before: its address is still its own until then.
+/// Fails a task whose unhealthy container has exited. The task must not fail earlier, because the
+/// container uses its address until it exits.
 fn unhealthy(memory: &mut TaskMemory, at: Timestamp) {
     let error = memory.unhealthy_error();
     memory.end(TaskState::Failed, "failed", Some(error), at);
 }
 
-/// The container was started, and now there is none.
+/// Ends a task whose container was started and no longer exists.
 fn lost(memory: &mut TaskMemory, now: Timestamp) {
     if memory.is_unhealthy() {
         return unhealthy(memory, now);
@@ -122,7 +131,7 @@ fn lost(memory: &mut TaskMemory, now: Timestamp) {
     memory.end(TaskState::Failed, "failed", Some(error.to_owned()), now);
 }
 
-/// What brings the task nearer to what is wanted.
+/// Chooses the action that moves the task toward its desired state.
 fn steer(wanted: DesiredState, phase: ContainerPhase, memory: &mut TaskMemory, now: Timestamp) -> Next {
     if wanted > DesiredState::Running && phase != ContainerPhase::Running {
         memory.end(TaskState::Shutdown, "stopped before it started", None, now);
@@ -136,7 +145,8 @@ fn steer(wanted: DesiredState, phase: ContainerPhase, memory: &mut TaskMemory, n
     start(wanted, phase, memory, now)
 }
 
-/// The task has ended: nothing of it may run, and what is left stays for its logs until nobody wants them.
+/// Cleans up after a task in a terminal state. A running container is stopped, and an exited
+/// container is kept for its logs until the task is removed.
 fn tidy(wanted: DesiredState, phase: ContainerPhase, memory: &mut TaskMemory) -> Next {
     match phase {
         ContainerPhase::Absent => Next::Rest,
@@ -152,7 +162,7 @@ fn stop(memory: &mut TaskMemory) -> Next {
     Next::Act(Action::Stop)
 }
 
-/// The task is wanted, ready or running, and has not ended.
+/// Advances a task that has not ended and whose desired state is ready or running.
 fn start(wanted: DesiredState, phase: ContainerPhase, memory: &mut TaskMemory, now: Timestamp) -> Next {
     if memory.status.state < TaskState::Accepted {
         memory.advance(TaskState::Accepted, "accepted", now);
@@ -172,7 +182,7 @@ fn start(wanted: DesiredState, phase: ContainerPhase, memory: &mut TaskMemory, n
     }
 }
 
-/// Holds an action back that was tried a moment ago without progress.
+/// Delays an action that was recently attempted without progress.
 fn throttle(action: Action, memory: &TaskMemory, now: Timestamp) -> (Option<Action>, Option<Check>, Option<Timestamp>) {
     match memory.attempt {
         Some(attempt) if attempt.action == action && attempt.not_before.since(now) > Duration::ZERO => {

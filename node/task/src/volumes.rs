@@ -1,5 +1,8 @@
-//! Which task of a node has to end before another one starts: one that is to stop and may still write to a volume of it. The managers see to that too,
-//! but not while they cannot hear the node: when it comes back it is told both at once.
+//! Delays the start of a task while a stopping task on the same node may still write to one of its
+//! volumes.
+//!
+//! The managers enforce this order too, but not while the node is unreachable. When the node
+//! reconnects, it receives the stop and the start together.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,12 +10,14 @@ use cluster_types::{DesiredState, TaskId, TaskState};
 
 use crate::HeldTask;
 
-/// The task that is waited for, if there is one. Of one that nobody knows any more it is not known what it writes to.
+/// Returns the task that must exit before `task` can start, if any. The volumes of an unassigned
+/// task are unknown, so it is assumed to conflict.
 #[must_use]
 pub fn writes_before(held: &BTreeMap<TaskId, HeldTask>, task: TaskId) -> Option<TaskId> {
     let own = volumes(held.get(&task)?)?;
     let is_in_the_way = |(id, other): &(&TaskId, &HeldTask)| {
-        // One that was told to stop does, though another leader may let it take traffic for a moment more.
+        // A container that was asked to stop will stop, even if another leader briefly sends it
+        // traffic again.
         let leaves =
             other.memory.stop_asked || other.assignment.as_ref().is_none_or(|assignment| assignment.desired > DesiredState::Running);
         let runs = (TaskState::Starting..=TaskState::Running).contains(&other.memory.status.state);
@@ -21,7 +26,7 @@ pub fn writes_before(held: &BTreeMap<TaskId, HeldTask>, task: TaskId) -> Option<
     if own.is_empty() { None } else { held.iter().find(is_in_the_way).map(|(id, _)| *id) }
 }
 
-/// The names of the volumes that a task writes to; none when it is not known.
+/// Returns the names of the volumes that a task writes to, or `None` if the task has no assignment.
 fn volumes(held: &HeldTask) -> Option<BTreeSet<&str>> {
     let container = &held.assignment.as_ref()?.spec.container;
     Some(container.written_volumes().map(|volume| volume.name.as_str()).collect())
@@ -57,11 +62,11 @@ mod tests {
         let mut unknown = held("data", Shutdown, TaskState::Running);
         unknown.assignment = None;
         assert!(waits(unknown));
-        assert!(!waits(held("data", Running, TaskState::Running)), "they share it");
+        assert!(!waits(held("data", Running, TaskState::Running)), "running tasks may share a volume");
         let mut stopping = held("data", Running, TaskState::Running);
         stopping.memory.stop_asked = true;
         assert!(waits(stopping));
-        assert!(!waits(held("data", Shutdown, TaskState::Shutdown)), "it has ended");
+        assert!(!waits(held("data", Shutdown, TaskState::Shutdown)), "the other task has ended");
         assert!(!waits(held("other", Shutdown, TaskState::Running)));
     }
 }

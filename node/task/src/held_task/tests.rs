@@ -1,4 +1,4 @@
-//! Turns of one task: what they ask for, and what they leave alone.
+//! Tests of the effects that advancing a task returns.
 
 use std::time::Duration;
 
@@ -35,9 +35,9 @@ fn a_new_task_is_prepared_after_its_memory_is_told_and_then_left_alone() {
 fn a_container_that_may_have_changed_is_looked_at_once_and_first() {
     let mut held = HeldTask::adopted(None, TaskMemory::default(), true);
     assert_eq!(held.turn(NOW), Turn { look: true, ..Turn::default() });
-    assert_eq!(held.turn(NOW), Turn::default(), "it is being looked at");
+    assert_eq!(held.turn(NOW), Turn::default(), "an inspection is in progress");
     held.rest(None, NOW);
-    assert!(held.turn(NOW).forgotten, "there is none, and nobody wants it");
+    assert!(held.turn(NOW).forgotten, "the task is unassigned and has no container");
 }
 
 #[test]
@@ -47,9 +47,9 @@ fn a_task_that_is_no_longer_wanted_ends_while_its_image_is_fetched() {
     assigned(&mut held, DesiredState::Shutdown);
     let turn = held.turn(NOW);
     assert_eq!(turn.report.map(|status| status.state), Some(TaskState::Shutdown));
-    assert_eq!((turn.action, held.busy), (None, Some(Busy::Acting(Action::Prepare))), "and the runtime goes on");
+    assert_eq!((turn.action, held.busy), (None, Some(Busy::Acting(Action::Prepare))), "the prepare action is still in progress");
     held.assignment = None;
-    assert!(!held.turn(NOW).forgotten, "not before the runtime is done");
+    assert!(!held.turn(NOW).forgotten, "the task is kept until the action finishes");
     held.rest(Some((Action::Prepare, Outcome::Done)), NOW);
     assert!(held.turn(NOW).forgotten);
 }
@@ -64,7 +64,7 @@ fn an_action_that_ends_the_task_is_told_in_the_next_turn() {
     assert_eq!(held.turn(NOW).report, None, "once");
 }
 
-/// A host's clock that is set back leaves the agent's time ahead of it, for hours.
+/// Setting the wall clock back leaves the agent's clock ahead of it for hours.
 #[test]
 fn a_start_period_is_the_containers_though_the_hosts_clock_was_set_back() {
     let health = HealthCheck {
@@ -92,7 +92,7 @@ fn a_start_period_is_the_containers_though_the_hosts_clock_was_set_back() {
             failed += 1;
         }
         now = now.plus(Duration::from_millis(500));
-        // It is set again while the container runs: that changes nothing either.
+        // Changing the wall clock again while the container runs has no effect either.
         held.see(container(ContainerPhase::Running), now, now);
     }
     assert!(failed > 1 && now.since(NOW) >= Duration::from_secs(30), "{failed} failures, the last after {:?}", now.since(NOW));

@@ -1,4 +1,5 @@
-//! Containers with checks: as stories, and under any answers, restarts of the agent and turns of the clock.
+//! Tests of health and readiness checks: fixed scenarios, and a property test with random probe
+//! results, agent restarts and clock changes.
 
 use std::sync::Arc;
 
@@ -26,7 +27,7 @@ fn check(start_period: u64) -> HealthCheck {
     }
 }
 
-/// A running container, its machine, and a clock.
+/// A running container, its state machine and a clock.
 #[derive(Clone)]
 struct World {
     observed: Observed,
@@ -50,7 +51,7 @@ impl World {
         world
     }
 
-    /// Steps until nothing is to be done now; when to look again.
+    /// Steps until there is nothing to do. Returns the next wake-up time.
     fn settle(&mut self) -> Option<Timestamp> {
         let assignment = assignment(self.wanted);
         loop {
@@ -72,11 +73,11 @@ impl World {
         }
     }
 
-    /// Waits for the next probe; after how long it came.
+    /// Waits for the next probe. Returns its check and the time that passed.
     fn probe(&mut self) -> (Check, Duration) {
         let before = self.now;
         if self.under_way.is_none() {
-            self.now = self.settle().expect("nothing is to come");
+            self.now = self.settle().expect("no probe is scheduled");
             self.settle();
         }
         (self.under_way.expect("no probe"), self.now.since(before))
@@ -106,7 +107,8 @@ impl World {
         self.settle();
     }
 
-    /// What survives an agent: the memory as it was last saved, which is with every status.
+    /// Simulates a restart of the agent. Only the persisted memory survives, which is saved with
+    /// every status change.
     fn restart(&mut self) {
         self.memory.probing = Probing::default();
         self.memory.attempt = None;
@@ -134,7 +136,7 @@ fn a_task_runs_once_it_is_healthy() {
     let reported = world.reported.len();
     assert_eq!(world.pass(), seconds(30));
     assert_eq!(world.fail(), seconds(30));
-    assert_eq!(world.reported.len(), reported, "what changes nothing is not reported");
+    assert_eq!(world.reported.len(), reported, "an unchanged status is not reported");
 }
 
 #[test]
@@ -222,12 +224,12 @@ fn a_restarted_agent_keeps_what_was_said_and_probes_at_once() {
     world.restart();
     assert_eq!((world.status().state, world.health()), (TaskState::Running, (HealthState::Healthy, true)));
     assert_eq!(world.probe(), (Check::Health, seconds(0)));
-    // The start period is over for it, whenever the agent started.
+    // The container's start period has ended, regardless of when the agent started.
     for _ in 0..3 {
         world.fail();
     }
     assert_eq!(world.stops, 1);
-    // Nor does it forget what it stops a container for.
+    // The reason for stopping the container also survives a restart.
     world.restart();
     world.end();
     assert_eq!((world.status().state, world.status().error.as_deref()), (TaskState::Failed, Some("unhealthy: no")));
@@ -312,7 +314,7 @@ proptest! {
                 }
                 Happens::Pass | Happens::Fail | Happens::Unknown => {
                     let asked_at = (world.now, world.probe());
-                    // Never far: also after the clock was put back.
+                    // The next probe is always due soon, even after the clock was set back.
                     prop_assert!(asked_at.1.1 <= seconds(40));
                     passed |= matches!(event, Happens::Pass) && asked_at.1.0 == Check::Health;
                     let in_time = health.as_ref().is_some_and(|health| world.now < START.plus(health.start_period));
@@ -324,17 +326,17 @@ proptest! {
                     prop_assert!(passed || clock_turned || !in_time || world.stops == 0, "killed in the start period");
                 }
             }
-            prop_assert_eq!(world.status().state >= TaskState::Running, passed, "running is what has been healthy, for ever");
+            prop_assert_eq!(world.status().state >= TaskState::Running, passed, "the task is running if and only if it has ever been healthy");
             if world.stops > 0 {
                 prop_assert!(health.is_some() && world.memory.is_unhealthy() && world.under_way.is_none());
                 break;
             }
-            prop_assert!(world.under_way.is_some() || world.settle().is_some(), "nobody would look again");
+            prop_assert!(world.under_way.is_some() || world.settle().is_some(), "no probe is running or scheduled");
         }
         world.end();
         prop_assert!(world.status().state.is_terminal());
         for pair in world.reported.windows(2) {
-            prop_assert_ne!(&pair[0], &pair[1], "told twice");
+            prop_assert_ne!(&pair[0], &pair[1], "the same status was reported twice");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The machine against a model of a runtime and an agent that dies between any two steps.
+//! Tests of the state machine against a model runtime and an agent that can crash between any two
+//! steps.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use super::*;
 use crate::Outcome;
 use crate::samples::assignment;
 
-/// A runtime of one container, and the agent around the machine: memory in RAM, memory on disk.
+/// A runtime with one container, and the agent's copies of the task memory in RAM and on disk.
 #[derive(Clone, Default)]
 struct World {
     container: Observed,
@@ -18,7 +19,7 @@ struct World {
     now: Timestamp,
     starts: u32,
     actions: BTreeMap<Action, u32>,
-    /// What the container does next.
+    /// If set, the container exits with this code as soon as it starts.
     fate: Option<i32>,
     rejects: bool,
     reported: Vec<TaskState>,
@@ -53,14 +54,15 @@ impl World {
         }
     }
 
-    /// One step and its action; the agent dies after `survive` of (save, act, take in), when given.
+    /// Runs one step and its action. If `survive` is set, the agent crashes after that many of the
+    /// three stages: save, execute, record.
     fn turn(&mut self, wanted: Option<DesiredState>, survive: Option<u8>) -> Step {
         self.now = self.now.plus(Duration::from_millis(10));
         let given = wanted.map(assignment);
         let step = step(given.as_ref(), &self.container, &self.ram, self.now);
-        assert!(step.memory.status.state >= self.ram.status.state, "the state went back");
+        assert!(step.memory.status.state >= self.ram.status.state, "the state moved backward");
         if self.ram.status.state.is_terminal() {
-            assert_eq!(step.memory.status.state, self.ram.status.state, "it ended twice");
+            assert_eq!(step.memory.status.state, self.ram.status.state, "the terminal state changed");
         }
         self.reported.extend(step.status.as_ref().map(|status| status.state));
         self.ram = step.memory.clone();
@@ -87,7 +89,7 @@ impl World {
     }
 
     fn restart(&mut self, step: Step) -> Step {
-        // What was saved is what a restarted agent knows; the part that is not saved is gone.
+        // A restarted agent has only the state that was saved.
         self.ram = TaskMemory { attempt: None, ..self.disk.clone() };
         step
     }
@@ -112,7 +114,7 @@ fn a_task_walks_through_all_its_states() {
     let mut world = World::default();
     world.settle(Some(DesiredState::Running));
     let walked = [TaskState::Accepted, TaskState::Preparing, TaskState::Ready, TaskState::Starting, TaskState::Running];
-    // Ready is passed in the same step that asks for the start.
+    // The task passes through `Ready` in the same step that requests the start.
     assert_eq!(world.reported, walked.into_iter().filter(|state| *state != TaskState::Ready).collect::<Vec<_>>());
     world.settle(Some(DesiredState::Shutdown));
     assert_eq!((world.state(), world.container.phase), (TaskState::Shutdown, ContainerPhase::Exited));
@@ -143,7 +145,7 @@ fn an_end_by_itself_is_told_from_a_stop() {
         let mut world = World::default();
         world.settle(Some(DesiredState::Running));
         world.exit(code);
-        // The wish to stop comes after the end: it ended by itself.
+        // The stop is requested after the container has already exited.
         world.settle(Some(DesiredState::Shutdown));
         assert_eq!((world.state(), world.ram.status.container.as_ref().unwrap().exit_code), (state, Some(code)));
     }
@@ -181,7 +183,7 @@ fn a_reboot_fails_what_ran_and_keeps_what_had_not_started() {
 fn a_reboot_in_the_middle_of_a_start_does_not_start_again() {
     let mut world = World::default();
     world.settle(Some(DesiredState::Ready));
-    // The start is saved; whether it happened before the power went, nobody knows.
+    // The start is saved, but it is unknown whether it ran before the power failed.
     world.turn(Some(DesiredState::Running), Some(1));
     assert_eq!((world.state(), world.container.phase), (TaskState::Starting, ContainerPhase::Prepared));
     world.ram.rebooted = true;
@@ -195,7 +197,7 @@ fn what_matters_is_saved_before_it_is_done() {
     world.settle(Some(DesiredState::Ready));
     world.turn(Some(DesiredState::Running), Some(2));
     assert_eq!(world.container.phase, ContainerPhase::Running);
-    // The agent died at the start, and the container goes before it is back.
+    // The agent crashed during the start, and the container disappears before the agent restarts.
     world.container = Observed::default();
     world.settle(Some(DesiredState::Running));
     assert_eq!((world.state(), world.starts), (TaskState::Failed, 1));
@@ -262,12 +264,13 @@ fn a_stop_is_asked_again_when_the_container_outlives_it() {
     let held = step(Some(&shutdown), &running, &first.memory, Timestamp(3));
     assert_eq!(held.action, None);
     assert_eq!(step(Some(&shutdown), &running, &held.memory, held.wake_at.unwrap()).action, Some(Action::Stop));
-    // A restarted agent cannot know whether the runtime's grace timer still runs: it asks at once.
+    // A restarted agent cannot tell whether the runtime's grace timer is still running, so it
+    // repeats the stop immediately.
     let restarted = TaskMemory { attempt: None, ..held.memory };
     assert_eq!(step(Some(&shutdown), &running, &restarted, Timestamp(4)).action, Some(Action::Stop));
 }
 
-/// What happens to a task, one after the other.
+/// An event in a generated test script.
 #[derive(Debug, Clone, Copy)]
 enum Happens {
     Turn(Option<u8>),
@@ -319,7 +322,7 @@ proptest! {
         }
     }
 
-    /// The same wishes with crashes and without end the same.
+    /// The same sequence of desired states leads to the same final state with and without crashes.
     #[test]
     fn crashes_do_not_change_the_end(
         wishes in prop::collection::vec((prop::option::of(0_u8..3), any::<bool>()), 0..25),
