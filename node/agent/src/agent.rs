@@ -1,4 +1,5 @@
-//! The agent as the daemon sees it: started with a runtime and a way to reach managers, watched, and shut down.
+//! The agent's public interface: the daemon starts it with a runtime and a dialer, watches its
+//! status and shuts it down.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -24,47 +25,51 @@ use crate::store::{NoStore, Store};
 use crate::successor::{NoSuccessor, Successor};
 use crate::worker::{Command, Worker, WorkerConfig};
 
-/// Commands that the worker may be behind.
+/// The number of commands that can be queued for the worker.
 const COMMANDS: usize = 64;
 
-/// How long the managers may take to write down that this agent will be back.
+/// How long to wait for the managers to record that this agent is restarting.
 const FAREWELL: Duration = Duration::from_secs(2);
 
-/// How long the managers may take to record that this node's tasks are not ready, and how often that is checked.
+/// How long the managers may take to record that this node's tasks are not ready, and how often
+/// that is checked.
 const WITHDRAWAL: Duration = Duration::from_secs(10);
 const WITHDRAWAL_POLL: Duration = Duration::from_millis(50);
-/// How long all nodes are given to apply the network view that follows.
+/// How long to wait for all nodes to apply the resulting network view.
 const PROPAGATION: Duration = Duration::from_secs(2);
 
-/// What an agent is made from.
+/// The configuration of an agent.
 #[derive(Clone)]
 pub struct AgentConfig {
-    /// The node.
+    /// The ID of this node.
     pub node: NodeId,
-    /// Folder of the ledger, made with mode 0700 where missing. None keeps nothing, for fakes: such an agent forgets all when it ends.
+    /// The directory of the task store. It is created with mode 0700 if it is missing. With `None`,
+    /// which fake agents use, nothing is persisted.
     pub data_dir: Option<PathBuf>,
-    /// What the node says of its machine; asked at each new session.
+    /// Returns the description of the host. It is called for each new session.
     pub describe: Arc<dyn Fn() -> NodeDescription + Send + Sync>,
-    /// Where managers may be, `host:port`. Those that managers tell later are kept in the ledger, beside these.
+    /// The initial manager addresses, as `host:port`. Addresses that the managers send later are
+    /// saved in the task store and used in addition.
     pub managers: Vec<String>,
-    /// How a manager is reached.
+    /// Creates channels to managers.
     pub dial: Arc<dyn Dial>,
-    /// The time.
+    /// The source of the current time.
     pub clock: Arc<dyn Clock>,
-    /// What carries the node's traffic.
+    /// The data path that carries the node's traffic.
     pub data_path: Arc<dyn DataPath>,
-    /// What takes the next build of the program.
+    /// Receives a new binary during an upgrade.
     pub successor: Arc<dyn Successor>,
-    /// What has the node's images.
+    /// The node's image store.
     pub store: Arc<dyn Store>,
-    /// Managers of a lower incarnation have no say, whatever the ledger knows.
+    /// The lowest accepted incarnation. Managers with a lower one are rejected, regardless of the
+    /// fence in the task store.
     pub incarnation: u64,
-    /// The kernel's boot id: another one than in the ledger means that the host has restarted.
+    /// The kernel's boot ID. If it differs from the one in the task store, the host has rebooted.
     pub boot_id: String,
 }
 
 impl AgentConfig {
-    /// A configuration with the system's clock, nothing kept on disk, and no traffic to carry.
+    /// Creates a configuration with the system clock, no persistence and no data path.
     pub fn new(node: NodeId, dial: Arc<dyn Dial>, managers: Vec<String>) -> Self {
         Self {
             node,
@@ -82,24 +87,24 @@ impl AgentConfig {
     }
 }
 
-/// How it stands with the managers.
+/// The state of the agent's session with the managers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Presence {
-    /// No session: one is looked for, and the containers run on.
+    /// The agent has no session and is trying to open one. Containers keep running.
     #[default]
     Searching,
     /// A session is open.
     Open {
         /// The leader's address.
         manager: String,
-        /// Its cluster's incarnation.
+        /// The cluster's incarnation.
         incarnation: u64,
-        /// Its Raft term.
+        /// The leader's Raft term.
         term: u64,
     },
-    /// The managers say that the node was removed: its tasks are stopped, and it does not ask again.
+    /// The node was removed from the cluster. The agent stops its tasks and does not reconnect.
     Removed {
-        /// Their words.
+        /// The error message from the managers.
         reason: String,
     },
 }
@@ -107,20 +112,21 @@ pub enum Presence {
 /// The agent's state, for `cluster status` and the daemon.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AgentStatus {
-    /// How it stands with the managers.
+    /// The state of the session with the managers.
     pub presence: Presence,
     /// Why the last session ended or could not be opened.
     pub trouble: Option<String>,
-    /// Sessions opened since the start.
+    /// The number of sessions opened since the agent started.
     pub sessions: u64,
-    /// Counts how often a manager asked for a new certificate, since the node's role changed. The daemon renews when it grows.
+    /// The number of times that a manager requested a new certificate because the node's role
+    /// changed. The daemon renews the certificate whenever this increases.
     pub renewals_wanted: u64,
-    /// Where the managers are, as one of them last told.
+    /// The most recently received manager addresses.
     pub managers: Vec<String>,
 }
 
 impl AgentStatus {
-    /// The session, if any, is over; whether that is news.
+    /// Marks the session as closed. Returns whether a session was open.
     pub(crate) fn leave_session(&mut self) -> bool {
         let was_open = matches!(self.presence, Presence::Open { .. });
         if was_open {
@@ -130,7 +136,7 @@ impl AgentStatus {
     }
 }
 
-/// A running agent. Dropping it stops it at once; containers are never touched by that.
+/// A running agent. Dropping it stops the agent immediately and leaves the containers running.
 pub struct Agent {
     status: watch::Receiver<AgentStatus>,
     reports: Arc<Reports>,
@@ -141,10 +147,11 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// Starts an agent: it takes over the containers that still run, with or without managers, then looks for a session.
+    /// Starts an agent. It adopts the containers that are still running, whether or not a manager
+    /// is reachable, and then opens a session.
     ///
     /// # Errors
-    /// When the ledger can neither be read nor made anew.
+    /// Fails if the task store can be neither read nor recreated.
     pub async fn start(config: AgentConfig, runtime: Arc<dyn Runtime>) -> Result<Self, LedgerError> {
         let ledger = open_ledger(config.data_dir.clone()).await?;
         let contents = ledger.contents();
@@ -207,61 +214,64 @@ impl Agent {
         Ok(Self { status: watched, reports, commands: own_commands, farewell, stop, tasks })
     }
 
-    /// How it stands now.
+    /// Returns the current status.
     #[must_use]
     pub fn status(&self) -> AgentStatus {
         self.status.borrow().clone()
     }
 
-    /// Hears of every change of the status.
+    /// Returns a receiver that is notified of every status change.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<AgentStatus> {
         self.status.clone()
     }
 
-    /// Running tasks of this node that are recorded as such in the managers' log. Counts each record once.
+    /// Returns the number of this node's tasks whose running status is committed to the managers'
+    /// log. Each committed status counts once.
     #[must_use]
     pub fn running_committed(&self) -> u64 {
         self.reports.running_committed()
     }
 
-    /// Tells [`Agent::running_committed`] to those who look at an agent from afar.
+    /// Returns a function that reads [`Agent::running_committed`] without a reference to the agent.
     #[must_use]
     pub fn started(&self) -> Arc<dyn Fn() -> u64 + Send + Sync> {
         let reports = Arc::clone(&self.reports);
         Arc::new(move || reports.running_committed())
     }
 
-    /// Whether the managers have confirmed all that this node had to tell.
+    /// Returns whether the managers have acknowledged all status reports of this node.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.reports.is_settled()
     }
 
-    /// Waits until the agent has ended: shut down, or broken by a defect. The daemon then ends too, so that it is started anew and takes the
-    /// containers over.
+    /// Waits until the agent has stopped, after a shutdown or because of a bug. The daemon then
+    /// exits too, so that it is restarted and adopts the containers.
     pub fn ended(&self) -> impl Future<Output = ()> + use<> {
         let tasks = self.tasks.clone();
         async move { tasks.wait().await }
     }
 
-    /// Whether it has ended.
+    /// Returns whether the agent has stopped.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         self.tasks.is_empty()
     }
 
-    /// As [`Agent::shutdown`], but tells the managers first that this agent will be back soon, so that its containers are left where they are.
+    /// Like [`Agent::shutdown`], but first notifies the managers that the agent is restarting, so
+    /// that they do not reschedule its tasks.
     pub async fn part(&self) {
         self.farewell.cancel();
-        // Its session is the first to end, and takes the rest with it.
+        // The session loop exits first, which stops the other loops.
         if tokio::time::timeout(FAREWELL, self.tasks.wait()).await.is_err() {
-            tracing::warn!("the managers did not hear in time that this daemon ends: its tasks may be replaced soon");
+            tracing::warn!("timed out notifying the managers that the daemon is stopping; this node's tasks may be replaced soon");
         }
         self.shutdown().await;
     }
 
-    /// Takes this node's tasks out of the traffic, before the host shuts down. They keep running. Without a manager, it gives up after a timeout.
+    /// Removes this node's tasks from load balancing before the host shuts down. The tasks keep
+    /// running. Gives up after a timeout if no manager is reachable.
     pub async fn withdraw(&self) {
         let recorded = async {
             let (count, counted) = tokio::sync::oneshot::channel();
@@ -275,11 +285,11 @@ impl Agent {
         match tokio::time::timeout(WITHDRAWAL, recorded).await {
             Ok(Some(())) => tokio::time::sleep(PROPAGATION).await,
             Ok(None) => {}
-            Err(_) => tracing::warn!("no manager confirmed that this node's tasks leave the traffic; they are stopped anyway"),
+            Err(_) => tracing::warn!("no manager confirmed that this node's tasks were removed from load balancing; stopping them anyway"),
         }
     }
 
-    /// Ends the session and the worker, and waits for both. Containers run on.
+    /// Stops the session and the worker and waits for both. Containers keep running.
     pub async fn shutdown(&self) {
         self.stop.cancel();
         self.tasks.wait().await;
@@ -292,7 +302,8 @@ impl Drop for Agent {
     }
 }
 
-/// Runs one of the agent's loops. None may end alone: half an agent would look alive and do nothing.
+/// Spawns one of the agent's loops. When any loop exits, all others are stopped, because a partly
+/// running agent would look healthy but do nothing.
 fn spawn(tasks: &TaskTracker, stop: &CancellationToken, work: impl Future<Output = ()> + Send + 'static) {
     let last = stop.clone().drop_guard();
     tasks.spawn(async move {
@@ -307,12 +318,12 @@ async fn open_ledger(folder: Option<PathBuf>) -> Result<Ledger, LedgerError> {
     let opened = tokio::task::spawn_blocking(move || Ledger::open(&folder)).await;
     let opened = opened.unwrap_or_else(|error| Err(LedgerError::Io { path, what: "opened", source: std::io::Error::other(error) }))?;
     if let Some(aside) = opened.damaged {
-        tracing::error!(path = %aside.display(), "the ledger was damaged and is put aside: running containers go on, the managers tell the rest");
+        tracing::error!(path = %aside.display(), "the task store was corrupt and has been moved aside; containers keep running, and the managers will resend the assignments");
     }
     Ok(opened.ledger)
 }
 
-/// Random, so that two agents with one identity differ.
+/// Returns a random value that distinguishes two agents with the same node identity.
 fn nonce() -> String {
     IdStream::new(rand::random(), rand::random()).next_id::<cluster_types::id::TaskKind>().to_string()
 }

@@ -1,8 +1,9 @@
-//! Images that are fetched before the tasks come that need them, and stay on the host until the managers take their word back. Fed by the
-//! session; between two sessions all stays as it is.
+//! Image prefetching. The agent pulls an image before the tasks that need it are assigned, and
+//! keeps it on the host until the managers withdraw the request. The session supplies the requests,
+//! and nothing changes between sessions.
 //!
-//! Nothing of it is written down: after a restart the managers say it again. A copy that fails is tried again by the task that needs the
-//! image, which then says why.
+//! The requests are not persisted, because the managers resend them after a restart. If a pull
+//! fails, the task that needs the image retries it and reports the error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,11 +12,12 @@ use cluster_runtime::Runtime;
 use cluster_types::{Delivery, ImageAhead, Items, ServiceId};
 use tokio_util::task::AbortOnDropHandle;
 
-/// See the module.
+/// Pulls the images that the managers ask this node to prefetch and protects them from garbage
+/// collection.
 pub(crate) struct Ahead {
     runtime: Arc<dyn Runtime>,
     wanted: Items<ImageAhead>,
-    /// What fetches and then holds each of them.
+    /// For each service, the background task that pulls and then holds its image.
     keepers: BTreeMap<ServiceId, AbortOnDropHandle<()>>,
 }
 
@@ -24,7 +26,8 @@ impl Ahead {
         Self { runtime, wanted: Items::new(), keepers: BTreeMap::new() }
     }
 
-    /// Does what the managers say: fetches what is new and lets go what is wanted no longer.
+    /// Applies an update from the managers: pulls new images and releases those that are no longer
+    /// requested.
     pub(crate) fn take(&mut self, delivery: &Delivery<ImageAhead>) {
         let mut wanted = self.wanted.clone();
         delivery.apply(&mut wanted);
@@ -36,20 +39,20 @@ impl Ahead {
         self.wanted = wanted;
     }
 
-    /// The node is no longer of the cluster.
+    /// Releases all images. Called when the node is removed from the cluster.
     pub(crate) fn clear(&mut self) {
         self.take(&Delivery::whole(&Items::new()));
     }
 }
 
-/// Fetches an image and keeps it until it is stopped.
+/// Pulls an image and holds it until this future is dropped.
 async fn keep(runtime: Arc<dyn Runtime>, ahead: Arc<ImageAhead>) {
     let ImageAhead { service, image } = &*ahead;
     match runtime.fetch_ahead(image).await {
         Ok(_hold) => {
-            tracing::info!(%service, image, "here before its task");
+            tracing::info!(%service, image, "prefetched image");
             std::future::pending::<()>().await;
         }
-        Err(error) => tracing::info!(%service, %error, "not copied ahead: its task will try again"),
+        Err(error) => tracing::info!(%service, %error, "failed to prefetch image; the task that needs it will retry the pull"),
     }
 }

@@ -1,7 +1,9 @@
-//! The applier: brings the newest network view to the data path, beside the session, which never waits for the kernel.
+//! Applies the latest network view to the data path in a separate task, so that the session never
+//! waits for the kernel.
 //!
-//! Views that come while it is busy replace each other. A view that the data path refuses is tried again until it is done or there is a
-//! newer one; nothing is acknowledged before. The session fills the view and passes on what was applied.
+//! If several views arrive while the applier is busy, only the latest is applied. A view that fails
+//! to apply is retried until it succeeds or a newer view arrives, and is not acknowledged before
+//! then. The session updates the view and reports the applied version to the manager.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,38 +13,39 @@ use tokio::sync::watch;
 
 use crate::data_path::DataPath;
 
-/// Pause before a view is tried again that the data path refused.
+/// The delay before a view that failed to apply is retried.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// What the node knows of the cluster's network. It outlives sessions: a whole one replaces it.
+/// The node's latest network view. It outlives sessions, and a full view replaces it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Known {
     items: Arc<ViewItems>,
     stamp: Applied,
 }
 
-/// Which view was applied as a whole.
+/// Identifies a complete network view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Applied {
-    /// The session that it came with: only that one's manager hears of it, since versions of another incarnation mean something else.
+    /// The session that delivered the view. The version is acknowledged only in that session,
+    /// because versions are not comparable across incarnations.
     pub(crate) session: u64,
     pub(crate) version: Version,
 }
 
-/// The session's end.
+/// The session's handle for sending views to the applier.
 pub(crate) struct Views {
     known: watch::Sender<Known>,
     applied: watch::Receiver<Applied>,
 }
 
-/// The data path's end.
+/// The task that applies views to the data path.
 pub(crate) struct Applier {
     data_path: Arc<dyn DataPath>,
     known: watch::Receiver<Known>,
     applied: watch::Sender<Applied>,
 }
 
-/// Both ends. Nothing is applied before a view is known.
+/// Creates a view sender and its applier. Nothing is applied until the first view arrives.
 pub(crate) fn applier(data_path: Arc<dyn DataPath>) -> (Views, Applier) {
     let (known, wanted) = watch::channel(Known::default());
     let (applied, done) = watch::channel(Applied::default());
@@ -50,7 +53,7 @@ pub(crate) fn applier(data_path: Arc<dyn DataPath>) -> (Views, Applier) {
 }
 
 impl Views {
-    /// Takes in what came with a session: what leads to the view of this version.
+    /// Applies an update from a session, which produces the view with this version.
     pub(crate) fn take(&self, session: u64, version: Version, delivery: ViewDelivery) -> Result<(), Misfit> {
         let mut result = Ok(());
         self.known.send_if_modified(|known| {
@@ -60,12 +63,12 @@ impl Views {
         result
     }
 
-    /// The node is of no cluster any more: it knows nothing.
+    /// Clears the view. Called when the node is removed from the cluster.
     pub(crate) fn forget(&self) {
         self.known.send_replace(Known::default());
     }
 
-    /// Hears of what is applied from now on.
+    /// Returns a receiver that is notified of each view applied from now on.
     pub(crate) fn applied(&self) -> watch::Receiver<Applied> {
         let mut applied = self.applied.clone();
         applied.mark_unchanged();
@@ -74,7 +77,7 @@ impl Views {
 }
 
 impl Applier {
-    /// Runs until the session's end is gone.
+    /// Runs until the view sender is dropped.
     pub(crate) async fn run(mut self) {
         let mut trouble = None;
         while self.known.changed().await.is_ok() {
@@ -83,13 +86,13 @@ impl Applier {
             match self.data_path.apply(&known.items, known.stamp.version).await {
                 Ok(()) => {
                     if trouble.take().is_some() {
-                        tracing::info!(version, "the data path carries the network view again");
+                        tracing::info!(version, "applied the network view after earlier failures");
                     }
                     self.applied.send_replace(known.stamp);
                 }
                 Err(error) => {
                     if trouble.as_ref() != Some(&error) {
-                        tracing::error!(%error, version, "the data path does not carry the network view; trying again");
+                        tracing::error!(%error, version, "failed to apply the network view; retrying");
                     }
                     trouble = Some(error);
                     self.pause().await;
@@ -98,9 +101,9 @@ impl Applier {
         }
     }
 
-    /// After it there is something to do.
+    /// Waits for the retry delay or a newer view, then marks the view as pending.
     async fn pause(&mut self) {
-        // A newer view need not wait; without a session's end the loop ends.
+        // A newer view is applied without delay. If the sender was dropped, the loop ends.
         let _ = tokio::time::timeout(RETRY, self.known.changed()).await;
         self.known.mark_changed();
     }

@@ -1,5 +1,6 @@
-//! A fleet of fake agents in one process: real sessions, real task machines, no containers and no disk. For `cluster bench agents` and for
-//! load tests of managers.
+//! A fleet of fake agents in one process, for `cluster bench agents` and for load tests of
+//! managers. The agents have real sessions and task state machines, but no containers and no
+//! persistence.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -11,62 +12,64 @@ use futures::StreamExt as _;
 
 use crate::{Agent, AgentConfig, Dial, LedgerError, Presence};
 
-/// Agents that start at the same time: handshakes cost the managers.
+/// The number of agents that start concurrently. It is limited because handshakes are expensive for
+/// the managers.
 const STARTING: usize = 64;
-/// How often the fleet is counted while something is waited for …
+/// The minimum interval at which the fleet's progress is polled.
 const LOOK: Duration = Duration::from_millis(5);
-/// … but never so often that counting takes more than one part in this many of a CPU.
+/// The sleep between polls is at least this multiple of the time that a poll takes, which limits
+/// the CPU usage of polling.
 const SHARE: u32 = 50;
 
-/// One fake node: who it is and how it reaches the managers, with its own certificate.
+/// A fake node with its own identity and certificate.
 #[derive(Clone)]
 pub struct FleetNode {
-    /// Its id.
+    /// The node's ID.
     pub node: NodeId,
-    /// Its way to the managers.
+    /// Creates the node's channels to the managers.
     pub dial: Arc<dyn Dial>,
 }
 
-/// Fake agents under one roof.
+/// A group of fake agents in one process.
 pub struct FakeFleet {
     agents: Vec<(Agent, Arc<FakeRuntime>)>,
 }
 
-/// What a fleet has come to.
+/// The progress of a fleet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct FleetProgress {
-    /// Agents with an open session.
+    /// The number of agents with an open session.
     pub sessions: usize,
-    /// Fake containers that run.
+    /// The number of running fake containers.
     pub running: usize,
-    /// Tasks whose Running status is in the managers' log.
+    /// The number of tasks whose running status is committed to the managers' log.
     pub acknowledged: u64,
 }
 
-/// A fleet did not come as far as was waited for.
+/// The error returned when a fleet does not reach a target in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{waited:?} passed: {} sessions, {} running and {} acknowledged tasks of {wanted} wanted", .progress.sessions, .progress.running, .progress.acknowledged)]
+#[error("timed out after {waited:?} with {} sessions, {} running tasks and {} acknowledged tasks (target: {wanted})", .progress.sessions, .progress.running, .progress.acknowledged)]
 pub struct FleetTimeout {
-    /// How long it was waited.
+    /// The time spent waiting.
     pub waited: Duration,
-    /// What was waited for.
+    /// The target number of sessions or tasks.
     pub wanted: u64,
-    /// How far it came.
+    /// The progress at the time of the timeout.
     pub progress: FleetProgress,
 }
 
 impl FakeFleet {
-    /// Starts an agent for each node. Their sessions open in the background.
+    /// Starts an agent for each node. The sessions open in the background.
     ///
     /// # Errors
-    /// As [`Agent::start`].
+    /// Fails if [`Agent::start`] fails for any node.
     pub async fn start(nodes: Vec<FleetNode>, managers: Vec<String>) -> Result<Self, LedgerError> {
         let starting = nodes.into_iter().enumerate().map(|(number, node)| start_one(number, node, managers.clone()));
         let started: Vec<_> = futures::stream::iter(starting).buffer_unordered(STARTING).collect().await;
         Ok(Self { agents: started.into_iter().collect::<Result<_, _>>()? })
     }
 
-    /// How far it is.
+    /// Returns the fleet's current progress.
     #[must_use]
     pub fn progress(&self) -> FleetProgress {
         let mut progress = FleetProgress { acknowledged: self.acknowledged(), ..FleetProgress::default() };
@@ -85,19 +88,20 @@ impl FakeFleet {
         self.agents.iter().map(|(agent, _)| agent.running_committed()).sum()
     }
 
-    /// Waits until every agent has a session; how long that took.
+    /// Waits until every agent has a session, and returns the elapsed time.
     ///
     /// # Errors
-    /// When it takes longer than `patience`.
+    /// Fails if the timeout `patience` expires first.
     pub async fn connected(&self, patience: Duration) -> Result<Duration, FleetTimeout> {
         let all = || self.agents.iter().all(|(agent, _)| self.is_open(agent));
         self.until(all, self.agents.len() as u64, patience).await
     }
 
-    /// Waits until `tasks` tasks have run and been acknowledged, counted from the fleet's start; how long that took.
+    /// Waits until `tasks` tasks have been acknowledged as running since the fleet started, and
+    /// returns the time spent waiting.
     ///
     /// # Errors
-    /// When it takes longer than `patience`.
+    /// Fails if the timeout `patience` expires first.
     pub async fn acknowledged_tasks(&self, tasks: u64, patience: Duration) -> Result<Duration, FleetTimeout> {
         self.until(|| self.acknowledged() >= tasks, tasks, patience).await
     }
@@ -116,7 +120,7 @@ impl FakeFleet {
         }
     }
 
-    /// Ends all agents.
+    /// Shuts down all agents.
     pub async fn shutdown(self) {
         futures::future::join_all(self.agents.iter().map(|(agent, _)| agent.shutdown())).await;
     }
@@ -127,7 +131,7 @@ async fn start_one(number: usize, node: FleetNode, managers: Vec<String>) -> Res
     let describe = move || NodeDescription {
         hostname: format!("fake-{number}"),
         platform: Platform { os: "linux".to_owned(), arch: std::env::consts::ARCH.to_owned() },
-        // Room for many tasks, so that no reservation is in the way.
+        // The capacity is large so that reservations never block scheduling.
         capacity: Reservation { nano_cpus: 64_000_000_000, memory: 256 << 30 },
         version: env!("CARGO_PKG_VERSION").to_owned(),
         data_address: data_address(number),
@@ -135,12 +139,14 @@ async fn start_one(number: usize, node: FleetNode, managers: Vec<String>) -> Res
         registry: None,
         format: cluster_types::Format::NEWEST,
     };
-    // Views cost the managers what they cost them for real nodes, and are acknowledged unread: there is no data path.
+    // Network views cost the managers as much as they do for real nodes. There is no data path, so
+    // the agent acknowledges them without decoding them.
     let config = AgentConfig { describe: Arc::new(describe), ..AgentConfig::new(node.node, node.dial, managers) };
     Ok((Agent::start(config, Arc::clone(&runtime) as Arc<dyn cluster_runtime::Runtime>).await?, runtime))
 }
 
-/// Of the range for benchmarks: nobody is there. With addresses the nodes are peers of each other, as real ones are.
+/// Returns an unused address from the range reserved for benchmarks. With data addresses, the fake
+/// nodes are overlay peers of each other like real nodes.
 fn data_address(number: usize) -> Option<Ipv4Addr> {
     const RANGE: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 0);
     Some(Ipv4Addr::from(u32::from(RANGE) + u32::try_from(number % (1 << 17)).ok()?))

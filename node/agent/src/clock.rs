@@ -1,15 +1,17 @@
-//! The agent's clock, as a trait, so that a simulation can turn it.
+//! The agent's clock. It is a trait so that a simulation can control time.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cluster_types::{Moment, Steady, Timestamp};
 
-/// Tells the time.
+/// A source of the current time.
 pub trait Clock: Send + Sync + 'static {
-    /// Now: never goes back, never jumps, so that no delay is held up by somebody who sets the host's clock.
+    /// Returns the monotonic time. It never goes back or jumps, so changing the host's clock does
+    /// not affect delays.
     fn now(&self) -> Timestamp;
-    /// The host's clock, which the runtime's times are of and somebody may set.
+    /// Returns the host's wall-clock time, which the runtime uses for its timestamps and which an
+    /// operator can change.
     fn wall(&self) -> Timestamp;
 }
 
@@ -29,7 +31,7 @@ impl Default for SystemClock {
 impl Clock for SystemClock {
     fn now(&self) -> Timestamp {
         let mut steady = self.steady.lock().unwrap_or_else(PoisonError::into_inner);
-        // Read under the lock, so that readings are in order.
+        // The clocks are read under the lock so that readings are ordered.
         steady.read(Moment { running: self.begun.elapsed(), wall: wall() })
     }
 

@@ -1,4 +1,5 @@
-//! What carries a node's traffic, as the agent sees it: something that takes a whole network view, and says how it is.
+//! The agent's interface to the data path, which carries the node's traffic. The data path applies
+//! complete network views and reports its status.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -13,42 +14,48 @@ use tokio::sync::watch;
 /// The data path of a node.
 #[async_trait]
 pub trait DataPath: Send + Sync + 'static {
-    /// Makes the host carry traffic as the view says, all of it, before it returns. The agent calls it again with the newest view after a
-    /// failure. It may be dropped half-way when the agent stops.
+    /// Configures the host's network to match the view, and returns when the whole view is in
+    /// effect. After a failure, the agent calls this again with the latest view. The future may be
+    /// dropped before completion when the agent stops.
     ///
     /// # Errors
-    /// Why the host does not do yet what the view says.
+    /// Returns the reason why the host does not match the view yet.
     async fn apply(&self, items: &Arc<ViewItems>, version: Version) -> Result<(), String>;
 
-    /// Whether it has any use for what is in a view.
+    /// Returns whether the data path uses the contents of a view.
     fn reads_views(&self) -> bool {
         true
     }
 
-    /// How it is, now and from now on. One whose sender is gone has nothing to tell, and the managers hear nothing of it.
+    /// Returns a receiver for the data path's status. If its sender has been dropped, no status is
+    /// reported to the managers.
     fn report(&self) -> watch::Receiver<NodeNetwork>;
 
-    /// The containers that get no new requests from here and have not answered all old ones. When a view is applied, those are among them that it
-    /// takes away. One whose sender is gone never has any.
+    /// Returns a receiver for the addresses of draining containers, which get no new requests from
+    /// this node but still have requests in flight. By the time a view is applied, the set includes
+    /// the busy containers that the view removes. If the sender has been dropped, the set stays
+    /// empty.
     fn answering(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>> {
         watch::channel(BTreeSet::new()).1
     }
 
-    /// Takes the certificates of routes, with their keys.
+    /// Updates the routes' certificates and private keys.
     fn certify(&self, _: &Delivery<NodeValue>) {}
 
-    /// What its router has counted for the services with these names, or for all.
+    /// Returns the router's traffic statistics for the named services, or for all services if the
+    /// list is empty.
     async fn traffic(&self, _services: Vec<String>) -> Vec<RouteTraffic> {
         Vec::new()
     }
 
-    /// A line for each request that its router has had for a service.
+    /// Returns the router's access log for a service, with one line per request.
     fn requests(&self, _service: String, _: LogOptions) -> LogStream {
         Box::pin(futures::stream::empty())
     }
 }
 
-/// A data path of nodes that carry no traffic: every view is fine at once, and nothing is ever told.
+/// A data path for nodes that carry no traffic. It accepts every view immediately and never reports
+/// a status.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoDataPath;
 

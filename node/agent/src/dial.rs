@@ -1,32 +1,36 @@
-//! How the agent reaches a manager: an address becomes a channel. A trait, so that a fleet of fake agents brings its own identities.
+//! Creates gRPC channels to managers. This is a trait so that each fake agent in a fleet can use
+//! its own identity.
 
 use cluster_api::Credentials;
 use cluster_types::KnownManagers;
 use tonic::transport::Channel;
 
-/// Why no channel can be made; not that nobody answers, which shows when the channel is used.
+/// The error returned when a channel cannot be created. An unreachable manager causes an error only
+/// later, when the channel is used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("no channel to {address}: {reason}")]
+#[error("failed to create a channel to {address}: {reason}")]
 pub struct DialError {
-    /// As it was given.
+    /// The address as it was given.
     pub address: String,
-    /// Why.
+    /// The cause of the error.
     pub reason: String,
 }
 
-/// Makes channels to managers.
+/// Creates channels to managers.
 pub trait Dial: Send + Sync + 'static {
-    /// A channel to `address` (`host:port`). It may connect later, and must find a dead connection by itself.
+    /// Creates a channel to `address` (`host:port`). The channel may connect lazily and must detect
+    /// a dead connection by itself.
     ///
     /// # Errors
-    /// When the address is none, or the credentials cannot be used.
+    /// Fails if the address is invalid or the credentials cannot be used.
     fn dial(&self, address: &str) -> Result<Channel, DialError>;
 
-    /// Managers told who they are: from now on nobody else is to be taken for one.
+    /// Sets the identities of the current managers. From now on, no other peer may be accepted as a
+    /// manager.
     fn know(&self, _managers: &KnownManagers) {}
 }
 
-/// Mutual TLS with the node's own certificate: whatever it is at the moment of the dial.
+/// Uses mutual TLS with the certificate that the node has at the time of the dial.
 impl Dial for Credentials {
     fn dial(&self, address: &str) -> Result<Channel, DialError> {
         cluster_api::tls::connect(address, self).map_err(|error| DialError { address: address.to_owned(), reason: error.to_string() })

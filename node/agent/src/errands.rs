@@ -1,7 +1,12 @@
-//! Errands: what a caller wants of a container of this node, such as a shell in it, or of its daemon. The leader summons the node to the manager that holds the
-//! caller; from then on the two speak through that manager alone, so no errand ends with a leader or a session.
+//! Relay requests: operations that a client performs on a container of this node, such as `exec`,
+//! or on its daemon.
 //!
-//! Streams are bounded: a slow caller slows the process down, and holds nobody else. A caller who is gone takes what he started with him.
+//! The leader sends the node a connect-back request that names the manager to which the client is
+//! connected. From then on the client and the node communicate only through that manager, so a
+//! relay request survives a change of leader or session.
+//!
+//! All streams are bounded, so a slow client slows down only its own process. When a client
+//! disconnects, the process that it started is stopped.
 
 mod connect;
 mod copy;
@@ -31,14 +36,15 @@ use crate::dial::Dial;
 use crate::store::Store;
 use crate::successor::Successor;
 
-/// Errands at the same time.
+/// The maximum number of concurrent relay requests.
 const ERRANDS: usize = 1_000;
-/// Messages on their way to a caller.
+/// The number of messages that can be queued for a client.
 const MESSAGES: usize = 4;
-/// Bytes of a message: who writes much is not slowed down by their number.
+/// The maximum payload of one message. It is large enough that the per-message overhead does not
+/// limit throughput.
 const CHUNK: usize = 64 << 10;
 
-/// Runs errands until the agent ends.
+/// Serves relay requests until the agent stops.
 #[derive(Clone)]
 pub(crate) struct Errands {
     dial: Arc<dyn Dial>,
@@ -62,13 +68,13 @@ impl Errands {
         Self { dial, runtime, successor, store, status, stop, room: Arc::new(Semaphore::new(ERRANDS)) }
     }
 
-    /// A manager has a caller for this node.
+    /// Handles a connect-back request from the leader in a background task.
     pub(crate) fn run(&self, summons: pb::Summons) {
         let errands = self.clone();
         tokio::spawn(async move {
             let (id, manager) = (summons.id.clone(), summons.manager.clone());
             if let Some(Err(status)) = errands.stop.run_until_cancelled(errands.serve(summons)).await {
-                tracing::info!(%id, %manager, code = %status.code(), message = status.message(), "an errand came to nothing");
+                tracing::info!(%id, %manager, code = %status.code(), message = status.message(), "relay request failed");
             }
         });
     }
@@ -77,7 +83,7 @@ impl Errands {
         let manager = summons.manager.clone();
         tokio::select! {
             served = self.speak(summons) => served,
-            () = self.dismissed(&manager) => Err(Status::permission_denied("its manager is one no longer")),
+            () = self.dismissed(&manager) => Err(Status::permission_denied("the relaying node is no longer a manager")),
         }
     }
 
@@ -91,26 +97,28 @@ impl Errands {
         let held = self.room.try_acquire();
         let last = match &held {
             Ok(_) => self.errand(&summons.task, summons.errand, &mut heard, &caller).await,
-            Err(_) => Err(format!("{ERRANDS} callers are served on this node already: try again later")),
+            Err(_) => Err(format!("this node is already serving the maximum of {ERRANDS} relay requests; try again later")),
         };
         caller.say(last.map_or_else(Say::Failed, Say::Exited)).await;
         drop(caller);
-        // Who closes his ear too soon loses what he has just said: the caller may read it slowly.
+        // Closing the inbound stream too early would discard the messages just sent, which a slow
+        // client may not have read yet.
         while let Ok(Some(_)) = heard.message().await {}
         Ok(())
     }
 
-    /// Ends when a manager is one no longer. Of a new one the node may hear a moment after its first caller.
+    /// Waits until `manager` is removed from the list of managers. It first waits for the manager
+    /// to be listed, because a new manager's first request can arrive before the updated list.
     async fn dismissed(&self, manager: &str) {
         let mut status = self.status.clone();
         for listed in [true, false] {
             let listed = |status: &AgentStatus| status.managers.iter().any(|known| known == manager) == listed;
-            // Without an agent there is nobody to be served.
+            // An error means that the agent has stopped, which also ends the request.
             let _ = status.wait_for(listed).await;
         }
     }
 
-    /// Does what is wanted, and gives its exit code.
+    /// Executes a relay request and returns its exit code.
     async fn errand(
         &self,
         task: &str,
@@ -119,7 +127,7 @@ impl Errands {
         caller: &Speaker,
     ) -> Result<i32, String> {
         let runtime = self.runtime.as_ref();
-        let task = || task.parse::<TaskId>().map_err(|_| format!("`{task}` is no task"));
+        let task = || task.parse::<TaskId>().map_err(|_| format!("`{task}` is not a valid task ID"));
         match errand.and_then(|errand| errand.what) {
             Some(What::Exec(wanted)) => exec::exec(runtime, task()?, wanted, heard, caller).await,
             Some(What::Attach(pb::Attach {})) => exec::attend(runtime.attach(task()?).await, heard, caller).await,
@@ -137,7 +145,7 @@ impl Errands {
                 let task = task()?;
                 tokio::select! {
                     made = self.store.commit(task, wanted) => answer(Answer::Committed(made?), caller).await,
-                    () = gone(heard) => Err("the caller is gone".to_owned()),
+                    () = gone(heard) => Err("the client disconnected".to_owned()),
                 }
             }
             Some(What::Talk(pb::Talk {})) => {
@@ -146,37 +154,38 @@ impl Errands {
             }
             Some(What::ShowDisk(pb::ShowDisk {})) => answer(Answer::Disk(self.store.usage().await?), caller).await,
             None => {
-                Err("this node or the managers have an older version of cluster, which does not know what is wanted: update them"
+                Err("this node or the managers run an older version of cluster that does not support this request; upgrade them"
                     .to_owned())
             }
         }
     }
 }
 
-/// Tells a caller what he wants to know.
+/// Sends a single response to the client.
 async fn answer(what: Answer, caller: &Speaker) -> Result<i32, String> {
     caller.say(Say::Answer(pb::Answer { what: Some(what) })).await;
     Ok(0)
 }
 
-/// Ends when the caller is gone: he has nothing more to say before that.
+/// Waits until the client disconnects. It is used for requests that expect no further messages.
 async fn gone(heard: &mut Streaming<pb::ToNode>) {
     while let Ok(Some(_)) = heard.message().await {}
 }
 
-/// The way to the caller.
+/// Sends messages to the client of a relay request.
 #[derive(Clone)]
 pub(crate) struct Speaker(mpsc::Sender<pb::FromNode>);
 
 impl Speaker {
-    /// Waits while the caller is slow. Whether he is still there.
+    /// Sends a message, waiting while the queue is full. Returns whether the client is still
+    /// connected.
     pub(crate) async fn say(&self, item: Say) -> bool {
         self.send(pb::FromNode { item: Some(item), takes: 0 }).await
     }
 
-    /// So many more bytes of his input are taken.
+    /// Allows the client to send `takes` more bytes of input.
     async fn takes(&self, takes: u32) {
-        // Who is gone sends nothing.
+        // The result is ignored because a disconnected client sends no more input.
         self.send(pb::FromNode { item: None, takes }).await;
     }
 
@@ -185,7 +194,9 @@ impl Speaker {
     }
 }
 
-/// Sends all that a stream has, or reads it to its end when nobody hears it any more. A terminal whose process has ended ends with an error.
+/// Forwards a stream to the client until it ends. If the client has disconnected, the data is read
+/// and discarded. A read error counts as the end of the stream, because a terminal returns one when
+/// its process has exited.
 async fn pass_on(mut stream: impl AsyncRead + Unpin, item: fn(Bytes) -> Say, caller: &Speaker) {
     let mut chunk = BytesMut::with_capacity(CHUNK);
     while let Ok(1..) = stream.read_buf(&mut chunk).await {

@@ -1,10 +1,13 @@
-//! The ledger: what the node was told and what it knows of its tasks, on disk before anything is done about it.
+//! The task store persists the node's assignments and the state of its tasks before the agent acts
+//! on them.
 //!
-//! An append-only file of records, each with its length and checksum; now and then rewritten as a checkpoint. A torn tail, left by a crash,
-//! is dropped. Damage before intact records makes the whole file untrustworthy: an old wish could start a task that has ended since. It is
-//! put aside, and the agent goes on with what runs until the managers tell it everything again.
+//! It is an append-only file of records, each with a length and a checksum, and is periodically
+//! rewritten as a checkpoint. A torn tail left by a crash is dropped. Corruption followed by intact
+//! records invalidates the whole file, because an outdated record could restart a task that has
+//! since ended. The file is then moved aside, and the agent keeps the running containers until the
+//! managers resend all assignments.
 //!
-//! Blocking I/O: the worker, its only writer, calls it from a blocking thread.
+//! All I/O is blocking. The worker, which is the only writer, calls it from a blocking thread.
 
 mod file;
 mod record;
@@ -18,61 +21,61 @@ pub(crate) use record::{Contents, Record};
 
 use file::LogFile;
 
-/// A log is rewritten when it is this many times the size of the last checkpoint …
+/// The log is rewritten when it exceeds this multiple of the last checkpoint's size.
 const GROWTH: u64 = 4;
-/// … and larger than this, in bytes.
+/// The log is not rewritten until it exceeds this size.
 const SMALL: u64 = 1 << 20;
 
-/// Why the ledger cannot be read or written.
+/// An error reading or writing the task store.
 #[derive(Debug, thiserror::Error)]
 pub enum LedgerError {
-    /// The file system refused.
-    #[error("the ledger {path} cannot be {what}: {source}")]
+    /// A file system operation failed.
+    #[error("the task store {path} could not be {what}: {source}")]
     Io {
-        /// Its file.
+        /// The path of the file or directory.
         path: PathBuf,
-        /// What was tried.
+        /// The operation that failed, as a past participle.
         what: &'static str,
         /// The cause.
         source: io::Error,
     },
-    /// A record does not fit the format; a defect.
-    #[error("a record of the ledger cannot be encoded: {0}")]
+    /// A record could not be encoded, which indicates a bug.
+    #[error("failed to encode a task store record: {0}")]
     Encode(#[from] rmp_serde::encode::Error),
 }
 
-/// The ledger of one agent.
+/// The task store of one agent.
 #[derive(Debug)]
 pub(crate) struct Ledger {
     contents: Contents,
-    /// None in memory only: fake agents.
+    /// The log file, or `None` for the in-memory store of a fake agent.
     log: Option<LogFile>,
     checkpoint_size: u64,
-    /// What was asked of it.
+    /// Write counters and fault injection for tests.
     #[cfg(test)]
     pub(crate) asked: Asked,
 }
 
-/// Counts, for tests.
+/// Counts writes and injects panics in tests.
 #[cfg(test)]
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Asked {
     pub(crate) writes: u64,
     pub(crate) durable: u64,
     pub(crate) failed: u64,
-    /// The next writes are to panic, so many.
+    /// The number of upcoming writes that will panic.
     pub(crate) panics: u64,
 }
 
-/// A ledger as it was found.
+/// The result of opening a task store.
 pub(crate) struct Opened {
     pub(crate) ledger: Ledger,
-    /// Where a damaged file was put, when there was one.
+    /// The path to which a corrupt file was moved, if there was one.
     pub(crate) damaged: Option<PathBuf>,
 }
 
 impl Ledger {
-    /// A ledger that lives as long as the agent. For fakes.
+    /// Creates a task store that persists nothing, for fake agents.
     pub(crate) fn in_memory() -> Self {
         Self::over(None)
     }
@@ -87,7 +90,7 @@ impl Ledger {
         }
     }
 
-    /// Opens or makes the ledger in a folder.
+    /// Opens or creates the task store in a directory.
     pub(crate) fn open(folder: &Path) -> Result<Opened, LedgerError> {
         let (log, found) = LogFile::open(folder)?;
         let mut ledger = Self::over(Some(log));
@@ -99,32 +102,34 @@ impl Ledger {
             file::Found::Damaged(aside) => Some(aside),
         };
         if let Err(error) = ledger.checkpoint() {
-            // A full disk must not keep a restarted agent from its containers; a ledger that never was, must.
+            // A full disk must not prevent a restarted agent from adopting its containers. Only a
+            // failure to create a new store is fatal.
             if ledger.log.as_ref().is_none_or(|log| log.size() == 0) {
                 return Err(error);
             }
-            tracing::warn!(%error, "the ledger could not be made smaller");
+            tracing::warn!(%error, "failed to compact the task store");
         }
         Ok(Opened { ledger, damaged })
     }
 
-    /// Whether it never touches a disk.
+    /// Returns whether the store has no file.
     pub(crate) fn is_in_memory(&self) -> bool {
         self.log.is_none()
     }
 
-    /// What it says.
+    /// Returns the current contents.
     pub(crate) fn contents(&self) -> &Contents {
         &self.contents
     }
 
-    /// Writes records, and waits until they are on the disk when `durable`. All of them or none are in the ledger afterwards.
+    /// Appends records, and syncs them to disk if `durable` is set. Afterwards the store contains
+    /// either all of them or none.
     pub(crate) fn append(&mut self, records: &[Record], durable: bool) -> Result<(), LedgerError> {
         let Some(log) = &mut self.log else { return Ok(()) };
         #[cfg(test)]
         if let Some(left) = self.asked.panics.checked_sub(1) {
             self.asked.panics = left;
-            panic!("the test wants it");
+            panic!("injected panic");
         }
         let written = log.append(records, durable);
         #[cfg(test)]
@@ -136,19 +141,19 @@ impl Ledger {
         written?;
         records.iter().cloned().for_each(|record| self.contents.apply(record));
         if log.size() > SMALL.max(self.checkpoint_size.saturating_mul(GROWTH)) {
-            // What was appended is safe; the next append tries again.
-            self.checkpoint().unwrap_or_else(|error| tracing::warn!(%error, "the ledger could not be made smaller"));
+            // The appended records are safe, and the next append retries the checkpoint.
+            self.checkpoint().unwrap_or_else(|error| tracing::warn!(%error, "failed to compact the task store"));
         }
         Ok(())
     }
 
-    /// Puts another file under the log, such as one that is full, and returns the one before.
+    /// Replaces the log's file handle, for example with `/dev/full`, and returns the previous one.
     #[cfg(test)]
     pub(crate) fn swap_file(&mut self, file: std::fs::File) -> Option<std::fs::File> {
         self.log.as_mut().map(|log| std::mem::replace(&mut log.file, file))
     }
 
-    /// Rewrites the file so that it holds only what counts.
+    /// Rewrites the file so that it holds only the current contents.
     fn checkpoint(&mut self) -> Result<(), LedgerError> {
         if let Some(log) = &mut self.log {
             log.replace(&self.contents.records())?;

@@ -1,9 +1,17 @@
-//! The agent of a node: keeps a session with the managers, saves what it is told before it acts, runs it, and reports.
+//! The node agent. It maintains a session with the managers, persists its assignments before acting
+//! on them, runs the tasks and reports their status.
 //!
-//! Six parts: the session (who to obey, what was said), the ledger (what was said, on disk), the worker (steps every task with
-//! `cluster-task` and lets the runtime act), the applier (hands the newest network view to the data path), the images that are fetched ahead,
-//! and the reports (what the managers do not know yet). It does not know how a container is run or how a packet finds its way, nor why either is wanted. Without managers the
-//! worker goes on alone. The daemon starts it, and so does [`bench::FakeFleet`], by the thousand.
+//! The agent has six parts:
+//! - The session connects to the leader and receives its messages.
+//! - The task store persists assignments and task state.
+//! - The worker steps every task with `cluster-task` and calls the container runtime.
+//! - The applier passes the latest network view to the data path.
+//! - The prefetcher pulls images before their tasks are assigned.
+//! - The report queue holds the statuses that the managers have not acknowledged yet.
+//!
+//! The agent does not run containers or route packets itself, and it makes no scheduling decisions.
+//! The worker keeps running while no manager is reachable. The daemon starts one agent, and
+//! [`bench::FakeFleet`] starts thousands.
 
 pub mod agent;
 mod ahead;

@@ -1,7 +1,9 @@
-//! Logs on request: lines of this node's containers, from the runtime to the manager that somebody asked. Never through Raft.
+//! Streams the logs of this node's containers from the runtime to a manager on request. Logs never
+//! pass through Raft.
 //!
-//! Bounded on all sides: so many subscriptions, so many lines in a message, and no more lines read than the manager takes in. A subscription
-//! ends when its reader went away or the session ended.
+//! The number of subscriptions and of lines per message is limited, and lines are read only as fast
+//! as the manager accepts them. A subscription ends when its client disconnects or the session
+//! ends.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,25 +23,28 @@ use tonic::transport::Channel;
 
 use crate::data_path::DataPath;
 
-/// Subscriptions at the same time. Each follows its containers' files.
+/// The maximum number of concurrent subscriptions. Each one follows the log files of its
+/// containers.
 const SUBSCRIPTIONS: usize = 64;
-/// Lines in a message: with 16 KiB for each, half of the largest message.
+/// The maximum number of lines in a message. At 16 KiB per line, this is half of the maximum
+/// message size.
 const LINES: usize = 32;
-/// Messages on their way; a slow reader holds the containers' readers back, never their writers.
+/// The number of messages that can be queued. A slow client slows down the reading of logs, but
+/// never the containers that write them.
 const MESSAGES: usize = 4;
-/// So long new lines of other containers are held back for earlier ones of a container that has none ready.
+/// How long lines are held back in case a container that has no line ready produces an earlier one.
 const HOLD: Duration = Duration::from_millis(50);
 /// How long a manager may take to accept the end of the stream.
 const CLOSING: Duration = Duration::from_secs(10);
 
-/// Publishes the logs that a session asks for. Dropped with the session, and all its streams with it.
+/// Publishes the logs that a session requests. Dropping it with the session closes all its streams.
 pub(crate) struct LogPublisher {
     channel: Channel,
     sources: Sources,
     open: BTreeMap<String, AbortOnDropHandle<()>>,
 }
 
-/// Containers write lines, and the router has one for each request.
+/// The sources of log lines: container output and the router's access log.
 #[derive(Clone)]
 struct Sources {
     runtime: Arc<dyn Runtime>,
@@ -51,11 +56,12 @@ impl LogPublisher {
         Self { channel, sources: Sources { runtime, data_path }, open: BTreeMap::new() }
     }
 
-    /// Begins to publish. Asked again for an open subscription, or for too many, it does nothing.
+    /// Starts publishing a subscription. Does nothing if the subscription is already open or the
+    /// limit is reached.
     pub(crate) fn open(&mut self, wanted: pb::LogsWanted) {
         self.open.retain(|_, publishing| !publishing.is_finished());
         if self.open.len() >= SUBSCRIPTIONS {
-            return tracing::warn!(subscription = wanted.subscription, "too many readers of logs at once: one more is not served");
+            return tracing::warn!(subscription = wanted.subscription, "too many concurrent log subscriptions; ignoring a new one");
         }
         let (channel, sources) = (self.channel.clone(), self.sources.clone());
         self.open
@@ -63,7 +69,7 @@ impl LogPublisher {
             .or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(publish(channel, sources, wanted))));
     }
 
-    /// The reader went away.
+    /// Ends a subscription whose client has disconnected.
     pub(crate) fn close(&mut self, subscription: &str) {
         self.open.remove(subscription);
     }
@@ -81,18 +87,18 @@ async fn publish(channel: Channel, sources: Sources, wanted: pb::LogsWanted) {
             answer = &mut call => return answer.map(drop),
             () = &mut feed => {}
         }
-        tokio::time::timeout(CLOSING, call).await.unwrap_or_else(|_| Err(tonic::Status::deadline_exceeded("no answer"))).map(drop)
+        tokio::time::timeout(CLOSING, call).await.unwrap_or_else(|_| Err(tonic::Status::deadline_exceeded("timed out waiting for a response"))).map(drop)
     };
     if let Err(status) = end.await {
-        tracing::debug!(subscription, code = %status.code(), message = status.message(), "publishing logs ended early");
+        tracing::debug!(subscription, code = %status.code(), message = status.message(), "log stream ended early");
     }
 }
 
-/// Reads lines into messages until the logs end or nobody takes the messages.
+/// Batches lines into messages until the logs end or the receiver is dropped.
 async fn feed(sources: Sources, wanted: pb::LogsWanted, outgoing: mpsc::Sender<pb::PublishLogsRequest>) {
     let (lines, notices) = open_all(&sources, &wanted).await;
     let message = |lines, notices| pb::PublishLogsRequest { subscription: wanted.subscription.clone(), lines, notices };
-    // The first message comes in any case: it says that this node has answered.
+    // The first message is sent even if it is empty, to show that this node has responded.
     if outgoing.send(message(Vec::new(), notices)).await.is_err() {
         return;
     }
@@ -111,7 +117,7 @@ async fn feed(sources: Sources, wanted: pb::LogsWanted, outgoing: mpsc::Sender<p
     }
 }
 
-/// A line, or why there is none, with its task.
+/// A log line or read error, with the task that it belongs to.
 struct Tagged {
     task: String,
     line: Result<LogLine, RuntimeError>,
@@ -123,7 +129,8 @@ impl Timed for Tagged {
     }
 }
 
-/// The logs of all tasks as one, in the order of their times, and what is wrong with those that cannot be read.
+/// Opens all requested logs and merges them by timestamp. Also returns a notice for each log that
+/// cannot be read.
 async fn open_all(sources: &Sources, wanted: &pb::LogsWanted) -> (Merge<BoxStream<'static, Tagged>>, Vec<pb::TaskNotice>) {
     let since_ns = wanted.since_ms.map(|ms| ms.saturating_mul(1_000_000));
     let options = LogOptions { follow: wanted.follow, tail: wanted.tail, since_ns };

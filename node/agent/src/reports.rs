@@ -1,7 +1,8 @@
-//! What is still to be told to the managers: for each task the newest status only, until it is in their log.
+//! The queue of task statuses to report to the managers. It keeps only the latest status of each
+//! task, until that status is committed to the managers' log.
 //!
-//! The worker puts statuses in; the session takes batches out, and hears how many of them were committed. Whatever a broken session left
-//! unconfirmed is told again in the next.
+//! The worker adds statuses. The session takes them in batches and records how many were committed.
+//! Statuses that a session left unacknowledged are resent in the next session.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,48 +13,53 @@ use cluster_types::{HealthState, TaskHealth, TaskId, TaskState, TaskStatus};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-/// Longest text of a status on the wire, in bytes: 200 of them stay below the largest message.
+/// The maximum length of a status message or error. 200 statuses stay below the maximum message
+/// size.
 const LONGEST_TEXT: usize = 1024;
-/// Texts in one batch, in bytes: what probes and failed containers printed is longer.
+/// The limit on the total text in one batch. It is needed because the output of probes and failed
+/// containers can be longer than a message.
 const BATCH_TEXT: usize = 512 * 1024;
 
-/// After a message, news waits this long for more, so that what happens together travels together. After a rest it goes at once.
+/// The minimum time between two messages, so that statuses that change together are batched. When
+/// the queue has been idle, a status is sent immediately.
 const GATHER: Duration = Duration::from_millis(5);
-/// That a task runs waits so much longer for each other one that is on its way, up to `LONGEST`: each message costs the managers a pass over the
-/// service, and every host a view of it.
+/// The additional delay of a running status for each other task that is still starting, up to
+/// `MAX_BATCH_DELAY`. Each message costs the managers a pass over the service and every node a
+/// network view update.
 const GATHER_EACH: Duration = Duration::from_millis(20);
-/// A state that a task is only passing through waits this long: mostly the next one has replaced it by then, and the managers' log is spared.
+/// The delay of a transient state. Usually the next state has replaced it by then, which saves an
+/// entry in the managers' log.
 const PASSING: Duration = Duration::from_millis(250);
-/// No news waits longer, however many tasks are on their way.
+/// The maximum delay caused by tasks that are still starting.
 const LONGEST: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
     inner: Mutex<Inner>,
     changed: Notify,
-    /// Running tasks whose status is in the managers' log: what a benchmark counts.
+    /// The number of running statuses committed to the managers' log, for benchmarks.
     running_committed: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct Inner {
     waiting: BTreeMap<TaskId, TaskStatus>,
-    /// Tasks whose newest state is one that they pass through.
+    /// The tasks whose latest state is transient.
     under_way: BTreeSet<TaskId>,
-    /// When something that waits should be sent.
+    /// The time at which the waiting statuses must be sent.
     due: Option<Instant>,
-    /// When something was last sent.
+    /// The time at which the last batch was taken.
     taken: Option<Instant>,
-    /// Sent in this session and not yet confirmed, oldest first.
+    /// The statuses sent in this session and not yet acknowledged, oldest first.
     sent: VecDeque<(TaskId, TaskStatus)>,
-    /// How many of the session's statuses are confirmed.
+    /// The number of statuses acknowledged in this session.
     committed: u64,
     /// Whether running tasks are reported as not ready, because the host is shutting down.
     is_withdrawn: bool,
 }
 
 impl Reports {
-    /// A task's newest status.
+    /// Queues a task's latest status.
     pub(crate) fn put(&self, task: TaskId, status: &TaskStatus) {
         let mut status = status.clone();
         clip(&mut status.message);
@@ -76,19 +82,19 @@ impl Reports {
         self.changed.notify_one();
     }
 
-    /// Reports every running task as not ready from now on, which takes it out of the traffic.
+    /// Reports every running task as not ready from now on, which removes it from load balancing.
     pub(crate) fn withdraw(&self) {
         self.lock().is_withdrawn = true;
     }
 
-    /// Nobody asks for the task any more.
+    /// Drops the queued status of an unassigned task.
     pub(crate) fn forget(&self, task: TaskId) {
         let mut inner = self.lock();
         inner.waiting.remove(&task);
         inner.under_way.remove(&task);
     }
 
-    /// Waits until something should be sent.
+    /// Waits until a batch is due.
     pub(crate) async fn ready(&self) {
         loop {
             let due = self.lock().due;
@@ -103,7 +109,7 @@ impl Reports {
         }
     }
 
-    /// Up to `most` statuses to send now.
+    /// Takes up to `most` statuses to send now.
     pub(crate) fn take(&self, most: usize) -> Vec<(TaskId, TaskStatus)> {
         let mut inner = self.lock();
         let (mut batch, mut text) = (Vec::new(), 0);
@@ -122,7 +128,7 @@ impl Reports {
         batch
     }
 
-    /// The first `count` statuses of this session are in the managers' log.
+    /// Records that the first `count` statuses of this session are committed to the managers' log.
     pub(crate) fn committed(&self, count: u64) {
         let mut inner = self.lock();
         while inner.committed < count
@@ -135,11 +141,12 @@ impl Reports {
         }
     }
 
-    /// A new session begins: what the last one left unconfirmed is to be sent again, unless there is something newer.
+    /// Starts a new session. Unacknowledged statuses of the previous session are queued again,
+    /// unless a newer status is waiting.
     pub(crate) fn restart(&self) {
         let mut inner = self.lock();
         inner.committed = 0;
-        // Newest first, so that of two unconfirmed statuses of a task the newer one stays.
+        // Iterating from the newest keeps the newer of two unacknowledged statuses of a task.
         while let Some((task, status)) = inner.sent.pop_back() {
             inner.waiting.entry(task).or_insert(status);
             let due = inner.after(GATHER);
@@ -149,25 +156,25 @@ impl Reports {
         self.changed.notify_one();
     }
 
-    /// Running tasks that the managers have recorded as such, ever.
+    /// Returns the total number of running statuses that the managers have committed.
     pub(crate) fn running_committed(&self) -> u64 {
         self.running_committed.load(Ordering::Relaxed)
     }
 
-    /// Whether everything was confirmed.
+    /// Returns whether all statuses have been acknowledged.
     pub(crate) fn is_settled(&self) -> bool {
         let inner = self.lock();
         inner.waiting.is_empty() && inner.sent.is_empty()
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // Nothing panics while it holds the lock.
+        // No code panics while holding the lock.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Inner {
-    /// How long news waits for the tasks that are on their way.
+    /// Returns how long a status waits for the tasks that are still starting.
     fn rush(&self) -> Duration {
         GATHER_EACH.saturating_mul(u32::try_from(self.under_way.len()).unwrap_or(u32::MAX)).min(LONGEST)
     }
@@ -176,19 +183,20 @@ impl Inner {
         self.due = Some(self.due.map_or(latest, |due| due.min(latest)));
     }
 
-    /// The next moment at which news may go: now, unless something has just gone.
+    /// Returns the earliest time to send: now, or `gather` after the last batch if that is later.
     fn after(&self, gather: Duration) -> Instant {
         let now = Instant::now();
         self.taken.map_or(now, |taken| now.max(taken + gather))
     }
 }
 
-/// Whether a task in this state goes on by itself, and nobody waits for it to be there.
+/// Returns whether a task leaves this state on its own, so that nothing waits for it to be
+/// reported.
 fn is_passing(state: TaskState) -> bool {
     matches!(state, TaskState::Assigned | TaskState::Accepted | TaskState::Preparing | TaskState::Starting)
 }
 
-/// Bytes of a status's texts.
+/// Returns the total length of a status's text fields in bytes.
 fn text_of(status: &TaskStatus) -> usize {
     let health = status.health.as_ref().map_or(0, |health| health.output.len());
     let others = [&status.error, &status.output].into_iter().flatten().map(String::len).sum::<usize>();
@@ -223,7 +231,7 @@ mod tests {
         assert_eq!(states(&reports.take(9)), [(1, TaskState::Starting), (2, TaskState::Running)]);
         reports.put(first, &status(TaskState::Running));
         assert_eq!(states(&reports.take(9)), [(1, TaskState::Running)]);
-        // The first of three is confirmed, then the session breaks.
+        // The first of three statuses is acknowledged, then the session ends.
         reports.committed(1);
         reports.restart();
         assert_eq!(states(&reports.take(9)), [(1, TaskState::Running), (2, TaskState::Running)]);
@@ -253,7 +261,7 @@ mod tests {
         assert_eq!(reports.take(9).len(), 1);
         reports.put(TaskId::from_bits(2), &status(TaskState::Running));
         reports.put(TaskId::from_bits(3), &status(TaskState::Failed));
-        assert!(reports.lock().due.unwrap() >= before + GATHER, "both go together");
+        assert!(reports.lock().due.unwrap() >= before + GATHER, "both statuses are batched");
         assert_eq!(reports.take(9).len(), 2);
         assert_eq!(reports.lock().due, None);
     }
@@ -264,7 +272,7 @@ mod tests {
             let reports = Reports::default();
             (0..=others).for_each(|task| reports.put(TaskId::from_bits(task), &status(TaskState::Starting)));
             reports.take(usize::MAX);
-            // Far ahead, so that it does not matter how long this test takes.
+            // The time is far in the future so that the duration of the test does not matter.
             let taken = Instant::now() + Duration::from_secs(3_600);
             reports.lock().taken = Some(taken);
             reports.put(TaskId::from_bits(0), &status(state));

@@ -1,7 +1,9 @@
-//! The agent's session with the managers: finds the leader, keeps one session open, and passes on what comes through it.
+//! The agent's session with the managers. This module finds the leader, keeps one session open and
+//! dispatches its messages.
 //!
-//! It decides nothing about tasks. Whatever goes wrong with a session ends it; the next one begins with a full set, which is the path taken
-//! every day. Without managers the worker and its containers simply go on.
+//! It makes no decisions about tasks. Any error ends the session, and the next session starts with
+//! a full set of assignments, so error recovery uses the same code as a normal start. The worker
+//! and its containers keep running while no manager is reachable.
 
 mod book;
 mod link;
@@ -29,7 +31,7 @@ pub(crate) use book::Book;
 use link::{End, Link};
 pub(crate) use removal::Removal;
 
-/// What a session is made from.
+/// Opens sessions and holds the state that outlives them.
 pub(crate) struct Connector {
     pub(crate) dial: Arc<dyn Dial>,
     pub(crate) describe: Arc<dyn Fn() -> NodeDescription + Send + Sync>,
@@ -38,20 +40,20 @@ pub(crate) struct Connector {
     pub(crate) reports: Arc<Reports>,
     pub(crate) commands: mpsc::Sender<Command>,
     pub(crate) status: watch::Sender<AgentStatus>,
-    /// The agent ends, and will be back soon: the managers are to know.
+    /// Cancelled when the agent is about to restart and must notify the managers.
     pub(crate) farewell: CancellationToken,
     pub(crate) stop: CancellationToken,
     pub(crate) boot_id: String,
-    /// Tells this life of the agent from others with the same identity (failures D10).
+    /// Distinguishes this agent process from others that use the same node identity.
     pub(crate) nonce: String,
     pub(crate) book: Book,
     pub(crate) fence: Fence,
     pub(crate) removal: Removal,
-    /// What is known of the cluster's network, over all sessions.
+    /// The network view, which is kept across sessions.
     pub(crate) views: Views,
-    /// What is fetched for tasks to come, over all sessions too.
+    /// The prefetched images, which are kept across sessions.
     pub(crate) ahead: Ahead,
-    /// Says how it is, and what it carries.
+    /// The data path, which supplies its status and traffic statistics.
     pub(crate) data_path: Arc<dyn DataPath>,
 }
 
@@ -60,7 +62,7 @@ impl Connector {
     pub(crate) async fn run(mut self) {
         loop {
             let Some(manager) = self.book.next() else {
-                tracing::error!("no manager's address is known: the node keeps its containers and hears nothing");
+                tracing::error!("no manager address is known; containers keep running, but the node receives no updates");
                 return self.stop.cancelled().await;
             };
             let end = Link::run(&mut self, &manager).await;
@@ -68,22 +70,22 @@ impl Connector {
             match end {
                 End::Stopped => return,
                 End::Redirected(leader) => {
-                    tracing::debug!(%manager, %leader, "sent to the leader");
+                    tracing::debug!(%manager, %leader, "redirected to the leader");
                     self.removal.deferred(&manager);
                     self.book.redirected(leader);
                 }
                 End::Removed(reason) => {
-                    tracing::warn!(%manager, %reason, "a manager refuses this node");
+                    tracing::warn!(%manager, %reason, "a manager rejected this node as removed");
                     if self.removal.said(&manager, self.book.managers(), Instant::now()) {
                         return self.removed(reason).await;
                     }
                 }
                 End::Copied(reason) => {
-                    tracing::error!(%manager, %reason, "another machine uses this node's identity");
+                    tracing::error!(%manager, %reason, "another host is using this node's identity");
                     self.trouble(reason);
                 }
                 End::Lost(reason) => {
-                    tracing::info!(%manager, %reason, "no session");
+                    tracing::info!(%manager, %reason, "session ended or could not be opened");
                     self.trouble(format!("{manager}: {reason}"));
                 }
             }
@@ -101,11 +103,11 @@ impl Connector {
     }
 
     async fn removed(&mut self, reason: String) {
-        tracing::error!(%reason, "this node is no longer of the cluster: its containers are stopped");
+        tracing::error!(%reason, "this node was removed from the cluster; stopping its containers");
         self.views.forget();
         self.data_path.certify(&Delivery { full: true, ..Delivery::default() });
         self.ahead.clear();
-        // A worker that is gone has nothing left to stop.
+        // If the worker has exited, there is nothing to stop.
         let _ = self.commands.send(Command::Evict).await;
         self.status.send_modify(|status| status.presence = Presence::Removed { reason });
         self.stop.cancelled().await;

@@ -1,44 +1,45 @@
-//! The node's images and what else its disk holds, as callers want them from afar. The daemon has them; the agent only brings what is asked.
+//! Remote access to the node's images, disk usage and daemon socket. The daemon implements these
+//! operations, and the agent only forwards the requests.
 
 use async_trait::async_trait;
 use cluster_api::pb;
 use cluster_types::TaskId;
 use tokio::net::UnixStream;
 
-/// See the module.
+/// The daemon operations that relay requests can invoke.
 #[async_trait]
 pub trait Store: Send + Sync {
-    /// Makes an image of a container that runs here.
+    /// Creates an image from a container on this node.
     ///
     /// # Errors
-    /// Why not, for the caller.
+    /// Returns an error message for the client.
     async fn commit(&self, task: TaskId, wanted: pb::Commit) -> Result<pb::Committed, String>;
 
-    /// What takes how much of the disk.
+    /// Returns the node's disk usage.
     ///
     /// # Errors
-    /// Why it cannot be said, for the caller.
+    /// Returns an error message for the client.
     async fn usage(&self) -> Result<pb::DiskUsage, String>;
 
-    /// A connection to the daemon's socket.
+    /// Connects to the daemon's socket.
     ///
     /// # Errors
-    /// Why there is none, for the caller.
+    /// Returns an error message for the client.
     async fn daemon(&self) -> Result<UnixStream, String>;
 }
 
-/// Has nothing: for agents without a host.
+/// An implementation that fails every request, for agents without a real host.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoStore;
 
 #[async_trait]
 impl Store for NoStore {
     async fn commit(&self, _: TaskId, _: pb::Commit) -> Result<pb::Committed, String> {
-        Err("this host runs no real containers, so it has no images".to_owned())
+        Err("this host does not run real containers, so it has no images".to_owned())
     }
 
     async fn usage(&self) -> Result<pb::DiskUsage, String> {
-        Err("this host runs no real containers, so there is nothing on its disk".to_owned())
+        Err("this host does not run real containers, so it has no disk usage to report".to_owned())
     }
 
     async fn daemon(&self) -> Result<UnixStream, String> {

@@ -1,25 +1,27 @@
-//! What takes the build that is to follow this one. The daemon knows how; the agent only brings it.
+//! The agent's interface for upgrading the node's binary. The daemon implements the upgrade, and
+//! the agent only relays the data.
 
 use async_trait::async_trait;
 use cluster_runtime::{Execution, RuntimeError};
 
-/// See the module.
+/// Starts the process that receives a new binary.
 #[async_trait]
 pub trait Successor: Send + Sync {
-    /// A process that reads the build with this SHA-256, or only says which one runs when none is named.
+    /// Starts a process that reads the binary with this SHA-256 digest from its input. Without a
+    /// digest, the process only reports the running version.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// Fails if the process cannot be started.
     async fn take(&self, digest: Option<&str>) -> Result<Execution, RuntimeError>;
 }
 
-/// Takes none: for agents without a host.
+/// An implementation that rejects every upgrade, for agents without a real host.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoSuccessor;
 
 #[async_trait]
 impl Successor for NoSuccessor {
     async fn take(&self, _: Option<&str>) -> Result<Execution, RuntimeError> {
-        Err(RuntimeError::Failed("this agent has no program that could be replaced".to_owned()))
+        Err(RuntimeError::Failed("this agent has no binary to upgrade".to_owned()))
     }
 }

@@ -1,5 +1,6 @@
-//! What this node and its containers use, read when a manager asks: then somebody looks. Bounded: so many readings at once, and a busy node
-//! answers fewer questions, not late ones.
+//! Samples the resource usage of this node and its containers when a manager requests it for a
+//! client. The number of concurrent samples is limited, so a busy node drops requests instead of
+//! responding late.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,12 +12,13 @@ use tokio::task::JoinSet;
 
 use crate::data_path::DataPath;
 
-/// Readings at the same time.
+/// The maximum number of samples in progress.
 const READINGS: usize = 8;
-/// Containers in an answer: a larger message would end the session. No host has so many.
+/// The maximum number of containers in a response. A larger message would end the session, and no
+/// host runs this many.
 const CONTAINERS: usize = 8_000;
 
-/// The readings of one session. They end with it.
+/// Takes the usage samples of one session. Samples in progress are cancelled when the session ends.
 pub(crate) struct Readings {
     runtime: Arc<dyn Runtime>,
     data_path: Arc<dyn DataPath>,
@@ -28,10 +30,11 @@ impl Readings {
         Self { runtime, data_path, under_way: JoinSet::new() }
     }
 
-    /// Begins to read. One too many is not answered: whoever asked is told so by the manager.
+    /// Starts taking a sample. A request over the limit is dropped, and the manager reports the
+    /// missing response to the client.
     pub(crate) fn begin(&mut self, wanted: pb::UsageWanted) {
         if self.under_way.len() >= READINGS {
-            return tracing::warn!("too many look at what this node uses: one more is not answered");
+            return tracing::warn!("too many concurrent usage requests; ignoring a new one");
         }
         let (runtime, data_path) = (Arc::clone(&self.runtime), Arc::clone(&self.data_path));
         self.under_way.spawn(async move {
@@ -45,12 +48,12 @@ impl Readings {
         });
     }
 
-    /// The next that is ready. Nothing is lost when it is dropped before.
+    /// Waits for the next finished sample. This method is cancel safe.
     pub(crate) async fn next(&mut self) -> pb::NodeUsage {
         loop {
             match self.under_way.join_next().await {
                 Some(Ok(usage)) => return usage,
-                Some(Err(error)) => tracing::error!(%error, "what this node uses could not be read"),
+                Some(Err(error)) => tracing::error!(%error, "failed to read the node's resource usage"),
                 None => std::future::pending().await,
             }
         }

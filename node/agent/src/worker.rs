@@ -1,8 +1,13 @@
-//! The worker: one loop that holds every task of the node, steps those that something happened to, and lets the runtime act.
+//! The worker is a single loop that owns all tasks of the node, steps those that had an event, and
+//! calls the container runtime.
 //!
-//! A round: step the tasks that are ready, write what came of it to the ledger in one go, then start the actions. While the disk is busy,
-//! further events gather, so a thousand assignments cost a few syncs. Actions run beside the loop, a bounded number at a time, one for each
-//! task; each ends with a fresh observation. It knows nothing of sessions: it hears [`Command`]s and fills [`Reports`].
+//! Each round steps the ready tasks, writes the results to the task store in one batch, and then
+//! starts the actions. Events accumulate while the disk is busy, so a thousand assignments need
+//! only a few syncs. Actions run concurrently with the loop, with bounded concurrency and at most
+//! one per task, and each ends by inspecting the container.
+//!
+//! The worker is independent of sessions: it receives [`WorkerCommand`]s and writes to the
+//! [`ReportQueue`].
 
 mod held;
 mod job;
@@ -27,28 +32,31 @@ use crate::reports::Reports;
 use job::{Finished, Permits};
 use probes::Probed;
 
-/// Pause before something is tried again that the host refused: a list of containers, a look at one, a write to the ledger.
+/// The delay before retrying a failed operation: listing containers, inspecting one or writing to
+/// the task store.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Every container is looked at this often, in case that an event was lost.
+/// The interval at which every container is inspected, in case an event was lost.
 const LOOK_AGAIN: Duration = Duration::from_secs(60);
 
-/// What a session tells the worker.
+/// A command from the session to the worker.
 #[derive(Debug)]
 pub(crate) enum Command {
-    /// A session with a leader is open; or it says who the managers are now, and where.
+    /// A session with a leader was opened, or the set of managers changed.
     Opened { incarnation: u64, term: u64, managers: Vec<String>, known: KnownManagers },
-    /// The secrets and configs for what it is to run. They come first.
+    /// An update of the secrets and configs that the node's tasks need. It arrives before their
+    /// assignments.
     Hold(Delivery<NodeValue>),
-    /// What the node is to run.
+    /// An update of the node's assignments.
     Assign(Delivery<TaskAssignment>),
-    /// The node is no longer of the cluster: everything goes.
+    /// The node was removed from the cluster, so all its tasks must be removed.
     Evict,
-    /// The host is shutting down: running tasks are reported as not ready. The response is their number.
+    /// The host is shutting down: running tasks are reported as not ready. The response is their
+    /// number.
     Withdraw(tokio::sync::oneshot::Sender<usize>),
 }
 
-/// What the worker is made from.
+/// The configuration of a worker.
 pub(crate) struct WorkerConfig {
     pub(crate) node: NodeId,
     pub(crate) runtime: Arc<dyn Runtime>,
@@ -63,18 +71,21 @@ pub(crate) struct Worker {
     runtime: Arc<dyn Runtime>,
     clock: Arc<dyn Clock>,
     reports: Arc<Reports>,
-    /// None when nothing is to be saved: fake agents.
+    /// The task store, or `None` for fake agents, which persist nothing.
     ledger: Option<Arc<Mutex<Ledger>>>,
     held: BTreeMap<TaskId, HeldTask>,
-    /// Secrets and configs of tasks that are to start. Never written down: after a restart the managers send them again.
+    /// The secrets and configs of tasks that have yet to start. They are never persisted, and the
+    /// managers resend them after a restart.
     values: Items<NodeValue>,
-    /// Containers that the ledger does not know. They stay as they are until a session's first full set says whose they are.
+    /// Containers that are not in the task store. They are left alone until the first full set of
+    /// assignments shows whether they are orphaned.
     strays: BTreeSet<TaskId>,
-    /// Tasks to look at in the next round.
+    /// The tasks to step in the next round.
     ready: BTreeSet<TaskId>,
     wakes: BTreeSet<(Timestamp, TaskId)>,
     jobs: JoinSet<Finished>,
-    /// Checks that run inside containers. Beside the jobs: a slow check holds up nothing else, not even of its own container.
+    /// The probes in progress. They are separate from the jobs, so a slow probe blocks nothing
+    /// else, not even actions on its own container.
     probes: JoinSet<Probed>,
     permits: Permits,
     unsaved: Vec<Record>,
@@ -83,7 +94,8 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    /// A worker that knows what the ledger says and what the runtime still has. Waits for a runtime that cannot list yet.
+    /// Creates a worker from the task store and the runtime's existing containers. Retries until
+    /// the runtime can list them.
     pub(crate) async fn new(config: WorkerConfig) -> Self {
         let contents = config.ledger.contents().clone();
         let mut worker = Self {
@@ -113,13 +125,13 @@ impl Worker {
         loop {
             match self.runtime.list().await {
                 Ok(tasks) => return tasks.into_iter().collect(),
-                Err(error) => tracing::error!(%error, "the runtime cannot list its containers; trying again"),
+                Err(error) => tracing::error!(%error, "failed to list containers; retrying"),
             }
             tokio::time::sleep(RETRY).await;
         }
     }
 
-    /// Takes over from an earlier life of the agent.
+    /// Restores the tasks of a previous run of the agent.
     fn adopt(&mut self, contents: Contents, mut present: BTreeSet<TaskId>, boot_id: &str) {
         let rebooted = !contents.boot_id.is_empty() && contents.boot_id != boot_id;
         for (task, known) in contents.tasks {
@@ -128,20 +140,21 @@ impl Worker {
                 self.unsaved.push(held::record(&held, task));
             }
             if held.assignment.is_some() {
-                // Whether the managers have it is not known any more.
+                // The status is reported again because it is unknown whether the managers received
+                // it.
                 self.reports.put(task, &held.memory.status);
             }
             self.held.insert(task, held);
             self.ready.insert(task);
         }
-        tracing::info!(tasks = self.held.len(), unknown = present.len(), rebooted, "took over the containers of this host");
+        tracing::info!(tasks = self.held.len(), unknown = present.len(), rebooted, "adopted the existing containers");
         self.strays = present;
         if contents.boot_id != boot_id {
             self.save(Record::Boot(boot_id.to_owned()));
         }
     }
 
-    /// Runs until `stop`; containers stay as they are then.
+    /// Runs until `stop` is cancelled. Containers are left running.
     pub(crate) async fn run(mut self, mut commands: mpsc::Receiver<Command>, stop: CancellationToken) {
         let mut events = self.runtime.events();
         let mut commands_open = true;
@@ -164,12 +177,14 @@ impl Worker {
             }
             self.drain(&mut commands, &mut events).await;
         }
-        // What was begun may go on in the runtime; its verbs are idempotent.
+        // Operations that were started may continue in the runtime, which is safe because they are
+        // idempotent.
         self.jobs.abort_all();
         self.probes.abort_all();
     }
 
-    /// Takes in whatever else is there, so that one write to the ledger serves it all.
+    /// Handles all pending commands, results and events, so that one write to the task store covers
+    /// them all.
     async fn drain(&mut self, commands: &mut mpsc::Receiver<Command>, events: &mut broadcast::Receiver<ContainerEvent>) {
         while let Ok(command) = commands.try_recv() {
             self.hear(command);
@@ -220,7 +235,7 @@ impl Worker {
             self.save(Record::Managers(managers));
         }
         if incarnation > self.incarnation {
-            // The managers may have lost what they had confirmed.
+            // After a recovery, the managers may have lost statuses that they had acknowledged.
             self.incarnation = incarnation;
             self.held.iter().for_each(|(task, held)| self.reports.put(*task, &held.memory.status));
         }
@@ -258,13 +273,13 @@ impl Worker {
         }
     }
 
-    /// A container changed, or the reader was too slow to hear which.
+    /// Handles a container event. If events were missed, all containers are inspected.
     async fn notice(&mut self, event: Result<ContainerEvent, broadcast::error::RecvError>) {
         match event {
             Ok(event) => self.look_again(event.task),
             Err(broadcast::error::RecvError::Lagged(_)) => self.look_again_at_all(),
             Err(broadcast::error::RecvError::Closed) => {
-                tracing::error!("the runtime tells no more events");
+                tracing::error!("the runtime's event stream was closed");
                 tokio::time::sleep(RETRY).await;
             }
         }
@@ -282,12 +297,12 @@ impl Worker {
         }
     }
 
-    /// How long until a task must be looked at; none when none must.
+    /// Returns the time until the next scheduled wake-up, if there is one.
     fn until_wake(&self) -> Option<Duration> {
         self.wakes.first().map(|(at, _)| at.since(self.clock.now()))
     }
 
-    /// Must be on disk before anything is done about it.
+    /// Queues a record that must be synced to disk before the worker acts on it.
     fn save(&mut self, record: Record) {
         self.unsaved.push(record);
         self.unsaved_matters = true;

@@ -1,4 +1,4 @@
-//! An agent with fake containers against managers whose every message the test decides.
+//! Tests of an agent with a fake runtime against scripted managers.
 
 mod manager;
 mod network;
@@ -61,14 +61,14 @@ async fn start(folder: &Path, managers: &[&FakeManager], runtime: &Arc<FakeRunti
     Agent::start(config(folder, managers), Arc::clone(runtime) as Arc<dyn Runtime>).await.unwrap()
 }
 
-/// Waits until something holds; the test's own deadline is far away.
+/// Waits until a condition holds, with a generous timeout.
 async fn eventually(what: &str, holds: impl Fn() -> bool) {
     let looking = async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), looking).await.unwrap_or_else(|_| panic!("it never came to this: {what}"));
+    tokio::time::timeout(Duration::from_secs(30), looking).await.unwrap_or_else(|_| panic!("timed out waiting for: {what}"));
 }
 
 struct Lab {
@@ -86,7 +86,7 @@ impl Lab {
         start(self.folder.path(), &[&self.manager], &self.runtime).await
     }
 
-    /// An agent that runs a task and has nothing left to tell.
+    /// Starts an agent that runs one task and has no unacknowledged reports.
     async fn settled(&mut self, number: u128) -> Agent {
         let agent = self.agent().await;
         let mut session = self.manager.welcome(1).await;
@@ -104,17 +104,17 @@ async fn assignments_act_and_are_reported() {
     let agent = lab.agent().await;
     let mut session = lab.manager.welcome(3).await;
     assert!(!session.hello.nonce.is_empty() && session.hello.boot_id == "first");
-    // A full set in two pieces: nothing is done about the first alone.
+    // The full set arrives in two chunks. The first chunk alone has no effect.
     session.piece(true, &full(vec![running(1)])).await;
     session.piece(false, &change(vec![running(2), wanted(3, DesiredState::Ready, "fake/sleep")])).await;
     session.until(task(3), TaskState::Ready).await;
-    eventually("two run", || lab.runtime.running() == [task(1), task(2)]).await;
+    eventually("two tasks are running", || lab.runtime.running() == [task(1), task(2)]).await;
     session.assign(&change(vec![wanted(1, DesiredState::Shutdown, "fake/sleep"), wanted(4, DesiredState::Running, "fake/exit-7")])).await;
     let failed = session.until(task(4), TaskState::Failed).await;
     assert_eq!((failed.error.as_deref(), failed.container.unwrap().exit_code), (Some("exit code 7"), Some(7)));
     session.assign(&Delivery { remove: vec![task(1), task(4)], ..Delivery::default() }).await;
     let runtime = Arc::clone(&lab.runtime);
-    eventually("the forgotten are gone", || !runtime.has(task(1)) && !runtime.has(task(4))).await;
+    eventually("the deleted tasks are removed", || !runtime.has(task(1)) && !runtime.has(task(4))).await;
     assert_eq!(runtime.running(), [task(2)]);
     let presence = Presence::Open { manager: lab.manager.address.clone(), incarnation: 1, term: 3 };
     assert_eq!(agent.status().presence, presence);
@@ -125,9 +125,9 @@ async fn a_full_set_counts_only_when_it_is_whole() {
     let mut lab = Lab::new().await;
     let _agent = lab.settled(2).await;
     let mut session = lab.manager.welcome(1).await;
-    // The task that runs is in the second piece.
+    // The running task is in the second chunk.
     session.piece(true, &full(vec![running(1)])).await;
-    // Once the agent answers this, it has read the piece.
+    // Once the agent has responded to these requests, it has read the chunk.
     for _ in 0..3 {
         let asked = pb::LogsWanted { subscription: "echo".to_owned(), ..pb::LogsWanted::default() };
         session.say(Item::LogsWanted(asked)).await;
@@ -154,7 +154,7 @@ async fn a_restarted_agent_takes_its_containers_over_without_a_manager() {
     let mut lab = Lab::new().await;
     lab.settled(1).await.shutdown().await;
     assert_eq!(lab.runtime.running(), [task(1)]);
-    // No manager can be reached; then the container ends.
+    // The container exits while no manager is reachable.
     let agent = start(lab.folder.path(), &[], &lab.runtime).await;
     lab.runtime.exit(task(1), 5);
     agent.shutdown().await;
@@ -168,7 +168,7 @@ async fn a_restarted_agent_takes_its_containers_over_without_a_manager() {
 async fn a_reboot_fails_what_ran_once() {
     let mut lab = Lab::new().await;
     lab.settled(1).await.shutdown().await;
-    // The host restarts: no process is left.
+    // The host reboots, which kills all processes.
     let after = Arc::new(FakeRuntime::new());
     let config = AgentConfig { boot_id: "second".to_owned(), ..config(lab.folder.path(), &[&lab.manager]) };
     let agent = Agent::start(config.clone(), Arc::clone(&after) as Arc<dyn Runtime>).await.unwrap();
@@ -247,7 +247,7 @@ async fn a_follower_sends_the_agent_to_the_leader() {
         .await;
 }
 
-/// Otherwise it would ask for ever the ones that were there when its session began.
+/// Otherwise the agent would only ever try the managers that existed when its session started.
 #[tokio::test]
 async fn a_manager_that_came_during_the_session_is_asked_when_it_ends() {
     let mut lab = Lab::new().await;
@@ -269,7 +269,7 @@ async fn a_silent_manager_is_left() {
     silent.welcome(30).await;
     assert!(matches!(silent.next().await, Said::Heartbeat(_)));
     silent.ended().await;
-    // One that answers is kept for longer than silence would be borne.
+    // The session with a responding manager outlasts the heartbeat timeout.
     let mut session = lab.manager.session().await;
     session.welcome(1_000).await;
     for _ in 0..3 {
@@ -284,7 +284,7 @@ async fn a_removed_node_stops_its_tasks_and_asks_no_more() {
     let agent = lab.settled(1).await;
     agent.shutdown().await;
     let removed = || Status::from(ApiError::removed());
-    // One manager that lags behind is no proof.
+    // A single response is not enough, because that manager may be lagging.
     lab.manager.refuse([removed()]);
     let agent = lab.agent().await;
     drop(lab.manager.welcome(1).await);
@@ -317,7 +317,7 @@ async fn a_damaged_ledger_costs_no_restart() {
     std::fs::write(&ledger, bytes).unwrap();
     let agent = lab.agent().await;
     let mut session = lab.manager.welcome(1).await;
-    // Changes alone do not say that a container belongs to nobody.
+    // A delta alone does not show that a container is orphaned.
     session.assign(&change(vec![running(2)])).await;
     session.until(task(2), TaskState::Running).await;
     assert_eq!(lab.runtime.running(), [task(1), task(2)]);
@@ -338,8 +338,8 @@ async fn a_container_of_nobody_goes_with_the_first_full_set() {
     let mut session = lab.manager.welcome(1).await;
     assert_eq!(lab.runtime.running(), [task(1)]);
     session.assign(&full(vec![running(2)])).await;
-    eventually("the stray is gone", || lab.runtime.running() == [task(2)]).await;
-    eventually("and its files", || !lab.runtime.has(task(1))).await;
+    eventually("the orphaned container is stopped", || lab.runtime.running() == [task(2)]).await;
+    eventually("the orphaned container is removed", || !lab.runtime.has(task(1))).await;
 }
 
 #[tokio::test]
@@ -369,7 +369,7 @@ async fn logs_are_published_on_request() {
     assert_eq!(lab.manager.log().await.subscription, "follow false");
 }
 
-/// A command in the container of task 1, at the manager of the test.
+/// Starts a command in the container of task 1 through the fake manager.
 async fn errand(lab: &mut Lab, session: &manager::FakeSession, command: &[&str]) -> manager::Visit {
     let exec = pb::Exec { command: command.iter().map(ToString::to_string).collect(), ..pb::Exec::default() };
     let errand = pb::Errand { reference: "web".to_owned(), what: Some(pb::errand::What::Exec(exec)) };
@@ -397,13 +397,14 @@ async fn an_errand_outlives_the_session_and_ends_with_its_caller() {
     assert_eq!(cat.next().await, Some(From::Output(b"still here".as_slice().into())));
     cat.say(To::InputEnds(pb::InputEnds {})).await;
     assert_eq!(cat.next().await, Some(From::Exited(0)));
-    // As much as is taken of him, and nobody reads it: his end is heard all the same.
+    // The input buffer is full and the command does not read it. The agent must still notice that
+    // the caller disconnected.
     for _ in 0..16 {
         forgotten.say(To::Input(vec![0; 64 << 10].into())).await;
     }
     let (gone, _) = tokio::sync::mpsc::channel(1);
     forgotten.say = gone;
-    assert_eq!(forgotten.next().await, Some(From::Failed("the caller is gone".to_owned())));
+    assert_eq!(forgotten.next().await, Some(From::Failed("the client disconnected".to_owned())));
 }
 
 #[tokio::test]
@@ -484,17 +485,17 @@ async fn an_image_is_fetched_ahead_and_stays_over_sessions_until_the_word_is_tak
     let whole = |put| Delivery { full: true, put, remove: Vec::new() };
     let mut session = lab.manager.welcome(1).await;
     session.ahead(&whole(vec![ahead(1, "fake/one"), ahead(2, "fake/two"), ahead(3, "fake/missing")])).await;
-    eventually("both are here", || runtime.ahead() == ["fake/one", "fake/two"]).await;
-    // No task came of it, and nothing else suffers from the one that failed.
+    eventually("both images are prefetched", || runtime.ahead() == ["fake/one", "fake/two"]).await;
+    // Prefetching creates no task, and the failed pull affects nothing else.
     session.assign(&full(vec![running(1)])).await;
     session.until(task(1), TaskState::Running).await;
     assert_eq!(runtime.running(), [task(1)]);
 
     drop(session);
     let session = lab.manager.welcome(2).await;
-    assert_eq!(runtime.ahead(), ["fake/one", "fake/two"], "without a manager all stays");
+    assert_eq!(runtime.ahead(), ["fake/one", "fake/two"], "images are kept between sessions");
     session.ahead(&whole(vec![ahead(1, "fake/one"), ahead(2, "fake/three")])).await;
-    eventually("another release takes the place of the second", || runtime.ahead() == ["fake/one", "fake/three"]).await;
+    eventually("a new image replaces the second one", || runtime.ahead() == ["fake/one", "fake/three"]).await;
     session.ahead(&Delivery { remove: vec![ServiceId::from_bits(1)], ..Delivery::default() }).await;
-    eventually("the first may go", || runtime.ahead() == ["fake/three"]).await;
+    eventually("the first image is released", || runtime.ahead() == ["fake/three"]).await;
 }

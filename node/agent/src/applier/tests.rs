@@ -1,4 +1,4 @@
-//! The applier with a data path in the test's hands.
+//! Tests of the applier with a scripted data path.
 
 use async_trait::async_trait;
 use cluster_types::{Delivery, NetworkId, NetworkView, NodeNetwork, ViewItem};
@@ -7,7 +7,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::*;
 
-/// Ends each application as the test says.
+/// A data path whose `apply` calls return the results that the test sends.
 struct InHand {
     asked: mpsc::UnboundedSender<(u64, usize)>,
     answers: tokio::sync::Mutex<mpsc::UnboundedReceiver<Result<(), String>>>,
@@ -41,7 +41,7 @@ impl Lab {
         Self { views, asked, answer, done, _applier: AbortOnDropHandle::new(tokio::spawn(applier.run())) }
     }
 
-    /// Knows one more network from now on.
+    /// Adds one network to the view.
     fn learn(&self, version: u64) {
         let network = NetworkView {
             id: NetworkId::from_bits(version.into()),

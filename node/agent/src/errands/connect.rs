@@ -1,4 +1,5 @@
-//! A connection to a port of a container, with its other end at the caller. Each direction ends by itself, as in TCP.
+//! Port forwarding between a client and a container. As in TCP, each direction is closed
+//! independently.
 
 use cluster_api::pb;
 use cluster_api::pb::from_node::Item as Say;
@@ -10,7 +11,7 @@ use tonic::Streaming;
 use super::input::{feed, listen};
 use super::{Speaker, pass_on};
 
-/// To a port of a container.
+/// Connects the client to a port of a container.
 pub(super) async fn connect(
     runtime: &dyn Runtime,
     task: TaskId,
@@ -18,13 +19,13 @@ pub(super) async fn connect(
     heard: &mut Streaming<pb::ToNode>,
     caller: &Speaker,
 ) -> Result<i32, String> {
-    let port = u16::try_from(wanted.port).map_err(|_| format!("{} is no port", wanted.port))?;
+    let port = u16::try_from(wanted.port).map_err(|_| format!("{} is not a valid port", wanted.port))?;
     let stream = runtime.connect(task, port).await.map_err(|error| error.to_string())?;
     let (output, input) = stream.into_split();
     join(output, input, heard, caller).await
 }
 
-/// Holds a connection until both directions have ended, or the caller is gone.
+/// Copies data in both directions until both are closed or the client disconnects.
 pub(super) async fn join(
     output: impl AsyncRead + Unpin,
     input: impl AsyncWrite + Send + Unpin + 'static,
@@ -38,6 +39,6 @@ pub(super) async fn join(
     let (requests, fed) = feed(input, caller);
     tokio::select! {
         _ = async { tokio::join!(answers, fed) } => Ok(0),
-        _ = listen(heard, requests, |_| {}) => Err("the caller is gone".to_owned()),
+        _ = listen(heard, requests, |_| {}) => Err("the client disconnected".to_owned()),
     }
 }

@@ -1,4 +1,4 @@
-//! A process in a container, with its streams at the caller.
+//! Runs a process in a container and relays its standard streams to the client.
 
 use cluster_api::pb;
 use cluster_api::pb::from_node::Item as Say;
@@ -10,7 +10,7 @@ use tonic::Streaming;
 use super::input::{Gone, feed, listen, size};
 use super::{Speaker, pass_on};
 
-/// Runs it until it ends. Its exit code.
+/// Runs a command in a container and returns its exit code.
 pub(super) async fn exec(
     runtime: &dyn Runtime,
     task: TaskId,
@@ -21,7 +21,7 @@ pub(super) async fn exec(
     attend(runtime.exec(task, asked(wanted)).await, heard, caller).await
 }
 
-/// Passes the streams of a process on until it ends, or the caller is gone. Its exit code.
+/// Relays the streams of a process until it exits or the client disconnects. Returns the exit code.
 pub(super) async fn attend(
     execution: Result<Execution, RuntimeError>,
     heard: &mut Streaming<pb::ToNode>,
@@ -32,13 +32,13 @@ pub(super) async fn attend(
     let caller = caller.clone();
     let mut attended = AbortOnDropHandle::new(tokio::spawn(async move {
         let streams = async { tokio::join!(pass_on(output, Say::Output, &caller), pass_on(errors, Say::Errors, &caller)) };
-        // All that it wrote comes before its code.
+        // All output is sent before the exit code.
         tokio::join!(streams, ended).1
     }));
     tokio::select! {
         code = &mut attended => code.map_err(|error| error.to_string())?.map_err(|error| error.to_string()),
         gone = listen(heard, input, control) => match gone {
-            Gone::Lost => Err("the caller is gone".to_owned()),
+            Gone::Lost => Err("the client disconnected".to_owned()),
             Gone::Detached => {
                 drop(attended.detach());
                 Ok(0)

@@ -1,5 +1,6 @@
-//! What a caller sends, on its way to a process. It is taken in as it comes and waits here while the process does not read, so that the caller's
-//! end is always heard. He is told when there is room again.
+//! Flow control for a client's input to a process. Input is received as it arrives and buffered
+//! until the process reads it, so that a disconnect is always noticed. The client receives a window
+//! update when buffer space is free again.
 
 use cluster_api::pb;
 use cluster_api::pb::to_node::Item as Hear;
@@ -10,12 +11,13 @@ use tonic::Streaming;
 
 use super::{CHUNK, Speaker};
 
-/// Bytes of a caller that may wait.
+/// The maximum number of buffered input bytes per client.
 pub(super) const WINDOW: u32 = 1 << 20;
-/// He is told of so much room at once.
+/// The number of consumed bytes after which a window update is sent.
 pub(super) const ROOM: u32 = WINDOW / 4;
 
-/// Where a process takes its input from. The task ends when all of it is taken, or no more of it.
+/// Creates the input buffer of a process and spawns a task that writes it to the process. The task
+/// ends at the end of the input or when the process stops accepting it.
 pub(super) fn feed(process: impl AsyncWrite + Send + Unpin + 'static, caller: &Speaker) -> (DuplexStream, AbortOnDropHandle<()>) {
     let (ours, theirs) = duplex(WINDOW as usize);
     (ours, AbortOnDropHandle::new(tokio::spawn(hand_over(theirs, process, caller.clone()))))
@@ -34,21 +36,23 @@ async fn hand_over(mut waiting: DuplexStream, mut process: impl AsyncWrite + Unp
     }
 }
 
-/// How a caller went.
+/// The way in which a client disconnected.
 pub(super) enum Gone {
-    /// What he has started is to end.
+    /// The connection was lost, so the client's process must be stopped.
     Lost,
-    /// What he has started is to go on.
+    /// The client detached, so its process keeps running.
     Detached,
 }
 
-/// Listens to a caller until he is gone. What the process does not want to read is dropped.
+/// Handles a client's messages until it disconnects. Input is discarded once the process has closed
+/// its standard input.
 pub(super) async fn listen(heard: &mut Streaming<pb::ToNode>, input: DuplexStream, control: impl Fn(Control)) -> Gone {
     let mut input = Some(input);
     while let Ok(Some(message)) = heard.message().await {
         match message.item {
             Some(Hear::Input(bytes)) => {
-                // Who sends more than he was told, as callers of older versions do, is not heard until there is room.
+                // A client that exceeds its window, as older versions do, blocks here until there
+                // is space in the buffer.
                 let taken = async { input.as_mut()?.write_all(&bytes).await.ok() }.await;
                 input = input.filter(|_| taken.is_some());
             }
@@ -62,7 +66,7 @@ pub(super) async fn listen(heard: &mut Streaming<pb::ToNode>, input: DuplexStrea
     Gone::Lost
 }
 
-/// A terminal's size as a caller names it.
+/// Converts a terminal size from its protobuf form.
 pub(super) fn size(size: pb::TerminalSize) -> TerminalSize {
     let within = |length: u32| u16::try_from(length).unwrap_or(u16::MAX);
     TerminalSize { rows: within(size.rows), columns: within(size.columns) }

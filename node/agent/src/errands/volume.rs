@@ -1,4 +1,5 @@
-//! The data of a volume, on its way in: a tar of which the end must have been said. A caller who is gone in the middle of it has sent nothing.
+//! Imports a volume from a tar archive that a client streams. The client must mark the end of the
+//! archive explicitly. If it disconnects before that, nothing is imported.
 
 use std::io::{self, Read};
 
@@ -13,10 +14,11 @@ use tonic::Streaming;
 use super::Speaker;
 use super::input::ROOM;
 
-/// Pieces that may wait for the disk. The caller sends no more than he was told that is taken.
+/// The number of chunks that can be queued for the disk. The client sends no more than its flow
+/// control window allows.
 const PIECES: usize = 64;
 
-/// Unpacks what a caller sends, to its end.
+/// Extracts the archive that a client sends into a volume.
 pub(super) async fn import(
     runtime: &dyn Runtime,
     pb::ImportVolume { name, replace }: pb::ImportVolume,
@@ -27,11 +29,11 @@ pub(super) async fn import(
     let tar = Tar { pieces: incoming, piece: Bytes::new(), taken: 0, caller: caller.clone(), runtime: Handle::current() };
     tokio::select! {
         taken = runtime.import_volume(&name, Box::new(tar), replace) => taken.map(|()| 0).map_err(|error| error.to_string()),
-        () = listen(heard, pieces) => Err("the caller is gone".to_owned()),
+        () = listen(heard, pieces) => Err("the client disconnected".to_owned()),
     }
 }
 
-/// Hands over what comes until the caller is gone. An empty piece is the end.
+/// Forwards the client's chunks until it disconnects. An empty chunk marks the end of the archive.
 async fn listen(heard: &mut Streaming<pb::ToNode>, pieces: mpsc::Sender<Bytes>) {
     while let Ok(Some(message)) = heard.message().await {
         let piece = match message.item {
@@ -39,16 +41,16 @@ async fn listen(heard: &mut Streaming<pb::ToNode>, pieces: mpsc::Sender<Bytes>) 
             Some(Hear::InputEnds(pb::InputEnds {})) => Bytes::new(),
             _ => continue,
         };
-        // Who wants no more of it says why.
+        // If the import has stopped reading, it reports its own error.
         let _ = pieces.send(piece).await;
     }
 }
 
-/// What comes, for a thread that may wait.
+/// A blocking reader for the client's chunks.
 struct Tar {
     pieces: mpsc::Receiver<Bytes>,
     piece: Bytes,
-    /// Bytes of which the caller has not been told that there is room for more.
+    /// The number of bytes consumed since the last window update.
     taken: u32,
     caller: Speaker,
     runtime: Handle,
@@ -57,7 +59,7 @@ struct Tar {
 impl Read for Tar {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.piece.is_empty() {
-            let gone = || io::Error::new(io::ErrorKind::UnexpectedEof, "the caller is gone");
+            let gone = || io::Error::new(io::ErrorKind::UnexpectedEof, "the client disconnected");
             self.piece = self.pieces.blocking_recv().ok_or_else(gone)?;
         }
         let count = self.piece.len().min(buffer.len());
@@ -67,7 +69,7 @@ impl Read for Tar {
             self.runtime.block_on(self.caller.takes(std::mem::take(&mut self.taken)));
         }
         if count == 0 {
-            // Who asks again after the end gets it again.
+            // Closing the channel prevents a read after the end from blocking.
             self.pieces.close();
         }
         Ok(count)

@@ -1,4 +1,5 @@
-//! The ledger's file: records with length and checksum behind a magic number.
+//! The file format of the task store: a magic number followed by records, each with a length and a
+//! checksum.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _};
@@ -7,31 +8,32 @@ use std::path::{Path, PathBuf};
 
 use super::{LedgerError, Record};
 
-/// First bytes of the file; the last one is the format's version.
+/// The first bytes of the file. The last byte is the format version.
 const MAGIC: &[u8; 8] = b"CLEDGER\x01";
-/// Length and checksum in front of each record.
+/// The size of the length and checksum that precede each record.
 const HEADER: usize = 8;
-/// No record is larger, in bytes: a larger length is damage.
+/// The maximum size of a record. A larger length indicates corruption.
 const LARGEST: usize = 4 << 20;
 
 #[derive(Debug)]
 pub(super) struct LogFile {
     folder: PathBuf,
     pub(super) file: File,
-    /// Bytes of intact records. What lies behind, left by a failed write, is overwritten by the next.
+    /// The offset of the end of the last intact record. The next write overwrites anything that a
+    /// failed write left beyond it.
     size: u64,
 }
 
-/// What a file held.
+/// The contents of a file when it was opened.
 pub(super) enum Found {
     Records(Vec<Record>),
-    /// Not to be trusted; where it was put.
+    /// The file was corrupt and has been moved to this path.
     Damaged(PathBuf),
 }
 
 impl LogFile {
     pub(super) fn open(folder: &Path) -> Result<(Self, Found), LedgerError> {
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(failed(folder, "made"))?;
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(failed(folder, "created"))?;
         let path = folder.join("ledger");
         let file = create(&path, false)?;
         let mut bytes = Vec::new();
@@ -42,7 +44,7 @@ impl LogFile {
             return Ok((log, Found::Records(records)));
         }
         let aside = folder.join("ledger.damaged");
-        fs::rename(&path, &aside).map_err(failed(&path, "put aside"))?;
+        fs::rename(&path, &aside).map_err(failed(&path, "moved aside"))?;
         let file = create(&path, true)?;
         Ok((Self { file, ..log }, Found::Damaged(aside)))
     }
@@ -51,7 +53,8 @@ impl LogFile {
         self.size
     }
 
-    /// Writes records behind the last intact one, and waits for the disk when `durable`. They do not count when it fails.
+    /// Writes records after the last intact one, and syncs them if `durable` is set. After a
+    /// failure, the records count as not written.
     pub(super) fn append(&mut self, records: &[Record], durable: bool) -> Result<(), LedgerError> {
         let bytes = encode(records)?;
         self.file.write_all_at(&bytes, self.size).map_err(failed(&self.folder, "written"))?;
@@ -62,7 +65,7 @@ impl LogFile {
         Ok(())
     }
 
-    /// Puts a new file with these records in place of the old, at once or not at all.
+    /// Atomically replaces the file with one that holds these records.
     pub(super) fn replace(&mut self, records: &[Record]) -> Result<(), LedgerError> {
         let (path, next) = (self.folder.join("ledger"), self.folder.join("ledger.next"));
         let file = create(&next, true)?;
@@ -88,7 +91,7 @@ fn failed(path: &Path, what: &'static str) -> impl FnOnce(io::Error) -> LedgerEr
 fn encode(records: &[Record]) -> Result<Vec<u8>, LedgerError> {
     let mut bytes = Vec::new();
     for record in records {
-        // By name, so that a later version may add fields.
+        // Fields are encoded by name so that later versions can add more.
         let body = rmp_serde::to_vec_named(record)?;
         bytes.extend_from_slice(&u32::try_from(body.len()).unwrap_or(u32::MAX).to_le_bytes());
         bytes.extend_from_slice(&crc32c::crc32c(&body).to_le_bytes());
@@ -97,8 +100,8 @@ fn encode(records: &[Record]) -> Result<Vec<u8>, LedgerError> {
     Ok(bytes)
 }
 
-/// The records of a file without its torn tail, and how many bytes they are. None when the file cannot be trusted: intact records follow a
-/// broken one, or the beginning is not ours.
+/// Parses a file, ignoring a torn tail. Returns the records and the length of the intact part, or
+/// `None` if the file is corrupt: the magic number is wrong, or intact records follow a broken one.
 pub(super) fn parse(bytes: &[u8]) -> Option<(Vec<Record>, usize)> {
     if bytes.len() < MAGIC.len() && MAGIC.starts_with(bytes) {
         return Some((Vec::new(), 0));
@@ -113,7 +116,8 @@ pub(super) fn parse(bytes: &[u8]) -> Option<(Vec<Record>, usize)> {
     (!intact_later).then_some((records, bytes.len() - rest.len()))
 }
 
-/// The first record of some bytes, when it is whole and intact, and what follows it.
+/// Returns the body of the first record and the remaining bytes, if that record is complete and its
+/// checksum matches.
 fn frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (header, rest) = bytes.split_at_checked(HEADER)?;
     let length = u32::from_le_bytes(header[..4].try_into().ok()?) as usize;

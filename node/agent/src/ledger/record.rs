@@ -1,4 +1,4 @@
-//! What the ledger's records mean.
+//! The records of the task store and the state that they produce.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,28 +7,28 @@ use cluster_task::TaskMemory;
 use cluster_types::{KnownManagers, TaskAssignment, TaskId};
 use serde::{Deserialize, Serialize};
 
-/// One change of what the agent knows.
+/// One change to the agent's persisted state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Record {
-    /// The managers want a task here.
+    /// A task was assigned to this node, or its assignment changed.
     Assigned(Arc<TaskAssignment>),
-    /// They do not any more; its container may still be there.
+    /// A task was unassigned. Its container may still exist.
     Unassigned(TaskId),
-    /// How far a task has come.
+    /// The state of a task changed.
     Remembered(TaskId, Box<TaskMemory>),
-    /// Nothing is left of a task.
+    /// A task and its container were removed.
     Forgotten(TaskId),
-    /// Where the managers are.
+    /// The addresses of the managers.
     Managers(Vec<String>),
-    /// The highest (incarnation, term) that an assignment came from.
+    /// The highest (incarnation, term) pair that the node has accepted.
     Fence(u64, u64),
-    /// In which life of the host this was written.
+    /// The kernel's boot ID at the time of writing.
     Boot(String),
-    /// Who the managers are.
+    /// The identities of the managers.
     KnownManagers(KnownManagers),
 }
 
-/// All records taken together.
+/// The state that results from applying all records.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Contents {
     pub(crate) tasks: BTreeMap<TaskId, KnownTask>,
@@ -38,7 +38,7 @@ pub(crate) struct Contents {
     pub(crate) known: KnownManagers,
 }
 
-/// A task that the ledger knows.
+/// The persisted state of one task.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct KnownTask {
     pub(crate) assignment: Option<Arc<TaskAssignment>>,
@@ -62,7 +62,7 @@ impl Contents {
         }
     }
 
-    /// The fewest records that say the same.
+    /// Returns a minimal list of records that reproduces these contents.
     pub(crate) fn records(&self) -> Vec<Record> {
         let mut records = vec![
             Record::Boot(self.boot_id.clone()),

@@ -1,4 +1,4 @@
-//! The ledger against torn tails, flipped bits and writes that fail.
+//! Tests of the task store with torn tails, flipped bits and failed writes.
 
 use std::fs;
 use std::sync::Arc;
@@ -104,7 +104,7 @@ fn damage_before_intact_records_is_put_aside() {
         bytes[position] ^= 0x40;
         fs::write(&path, &bytes).unwrap();
         let (contents, damaged) = reopened(folder.path());
-        assert!(damaged && contents == Contents::default(), "a flipped bit at {position} went unseen");
+        assert!(damaged && contents == Contents::default(), "a flipped bit at {position} was not detected");
         assert_eq!(fs::read(folder.path().join("ledger.damaged")).unwrap(), bytes);
     }
 }
@@ -128,7 +128,7 @@ fn a_write_that_fails_leaves_an_intact_ledger() {
     ledger.append(&[assigned(1)], true).unwrap();
     let writable = ledger.swap_file(fs::File::open(folder.path().join("ledger")).unwrap()).unwrap();
     assert!(ledger.append(&[assigned(2)], true).is_err());
-    assert_eq!(ledger.contents().tasks.len(), 1, "what was not written must not count");
+    assert_eq!(ledger.contents().tasks.len(), 1, "a failed write must not change the contents");
     ledger.swap_file(writable);
     ledger.append(&[assigned(3)], true).unwrap();
     let (contents, damaged) = reopened(folder.path());

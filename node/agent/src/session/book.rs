@@ -1,4 +1,5 @@
-//! Where the managers are, which one is asked next, and how long the agent waits between two that did not answer.
+//! The list of manager addresses, the order in which the agent tries them, and the backoff between
+//! failed attempts.
 
 use std::time::Duration;
 
@@ -8,22 +9,25 @@ use rand::seq::SliceRandom as _;
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 const FIRST_PATIENCE: Duration = Duration::from_millis(1_500);
-/// Redirects followed at once; then it pauses as after any failure, since two managers may each take the other for the leader.
+/// The number of redirects that are followed without delay. After that the normal backoff applies,
+/// because two managers may each redirect to the other.
 const REDIRECTS: u32 = 3;
 
-/// The managers' addresses: those that the node was given, those that managers told, and who was named as the leader.
+/// The known manager addresses: the configured ones, those received from a manager, and the target
+/// of the last redirect.
 #[derive(Debug)]
 pub(crate) struct Book {
     given: Vec<String>,
     told: Vec<String>,
-    /// The rest of this round's order, last first.
+    /// The addresses left to try in this round, in reverse order.
     order: Vec<String>,
     leader: Option<String>,
-    /// Whose session broke last: asked after all others, since its host may be gone and would only cost a timeout.
+    /// The manager of the most recent session. It is tried after the other current managers,
+    /// because its host may be down and would only cause a timeout.
     broken: Option<String>,
     redirects: u32,
     failures: u32,
-    /// Begun since the last session.
+    /// The number of rounds started since the last session.
     rounds: u32,
 }
 
@@ -32,10 +36,12 @@ impl Book {
         Self { given, told, order: Vec::new(), leader: None, broken: None, redirects: 0, failures: 0, rounds: 0 }
     }
 
-    /// Who is asked next: the named leader, else all in random order, one after the other. None when no manager is known.
+    /// Returns the next address to try: the target of the last redirect, or else each manager in
+    /// random order. Returns `None` if no address is known.
     pub(crate) fn next(&mut self) -> Option<String> {
         if let Some(leader) = self.leader.take() {
-            // Once a round is enough: the others may not know yet that its host is gone.
+            // One attempt per round is enough, because the other managers may not have noticed yet
+            // that the leader is down.
             self.order.retain(|manager| *manager != leader);
             return Some(leader);
         }
@@ -45,18 +51,21 @@ impl Book {
             self.order.sort_unstable();
             self.order.dedup();
             self.order.shuffle(&mut rand::rng());
-            // Taken from the end: what sorts first comes last. Who was given long ago may be gone for good, and costs a timeout each round.
+            // Addresses are taken from the end, so those that sort first are tried last. An address
+            // that is only in the configuration may be gone for good and cost a timeout in each
+            // round.
             self.order.sort_by_key(|manager| (self.told.contains(manager), Some(manager) != self.broken.as_ref()));
         }
         self.order.pop()
     }
 
-    /// The managers as one of them last told; until then, those that were given.
+    /// Returns the most recently received manager addresses, or the configured ones if none were
+    /// received.
     pub(crate) fn managers(&self) -> impl Iterator<Item = &String> {
         if self.told.is_empty() { self.given.iter() } else { self.told.iter() }
     }
 
-    /// Managers of the cluster, as one of them told.
+    /// Replaces the received addresses with a new list from a manager.
     pub(crate) fn learn(&mut self, managers: &[String]) {
         if !managers.is_empty() {
             self.told = managers.to_vec();
@@ -64,26 +73,32 @@ impl Book {
         }
     }
 
-    /// A manager said who leads.
+    /// Records a redirect to the leader.
     pub(crate) fn redirected(&mut self, leader: String) {
         self.leader = Some(leader);
     }
 
-    /// A session with `manager` is open. When it breaks, the others are asked first: one of them knows who leads now.
+    /// Records that a session with `manager` is open. When it ends, the other managers are tried
+    /// first, because they can redirect to the new leader.
     pub(crate) fn succeeded(&mut self, manager: &str) {
         (self.redirects, self.failures, self.rounds) = (0, 0, 0);
         self.order.clear();
         self.broken = Some(manager.to_owned());
     }
 
-    /// How long a manager may take to open a session: short in the first round, since a host that is cut off does not even refuse; then
-    /// longer, for managers that are besieged. Others may still name the manager that broke off as the leader: it is given a moment only.
+    /// Returns the timeout for opening a session with `manager`.
+    ///
+    /// It is short in the first round, because a partitioned host does not even refuse the
+    /// connection, and grows in later rounds to allow for overloaded managers. The manager of the
+    /// previous session gets a shorter timeout, because others may still redirect to it after it
+    /// has failed.
     pub(crate) fn patience(&self, manager: &str) -> Duration {
         let first = if self.broken.as_deref() == Some(manager) { FIRST_PATIENCE / 3 } else { FIRST_PATIENCE };
         first * (1 << self.rounds.saturating_sub(1).min(3))
     }
 
-    /// How long to wait before the next is asked: doubles with each failure, with jitter, so that a thousand agents do not come as one.
+    /// Returns the delay before the next attempt. It doubles with each failure and has jitter, so
+    /// that many agents do not reconnect at the same moment.
     pub(crate) fn pause(&mut self) -> Duration {
         if self.leader.is_some() && self.redirects < REDIRECTS {
             self.redirects += 1;
@@ -147,7 +162,8 @@ mod tests {
         assert_eq!(rounds, [1, 2, 4, 8, 8, 8].map(|times| FIRST_PATIENCE * times));
     }
 
-    /// The others name it as the leader until they have elected another: that must cost less than the time after which nodes count as down.
+    /// The other managers redirect to a failed leader until they elect a new one. The time lost
+    /// must be less than the timeout after which a node is marked down.
     #[test]
     fn a_leader_whose_host_is_gone_costs_a_moment_each_time_it_is_named() {
         let mut book = book();

@@ -1,4 +1,4 @@
-//! One session, from the dial to its end.
+//! One session with a manager, from connecting until it ends.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,20 +24,22 @@ use crate::logs::LogPublisher;
 use crate::usage::Readings;
 use crate::worker::Command;
 
-/// Messages on their way to the manager; more means that the connection does not move.
+/// The number of messages that can be queued for the manager. A full queue means that the
+/// connection is stalled.
 const OUTGOING: usize = 8;
-/// Statuses in one report: far below the largest message.
+/// The maximum number of statuses in one report, which keeps it well below the maximum message
+/// size.
 const REPORT: usize = 200;
-/// Heartbeat periods that are believed.
+/// The range to which the manager's heartbeat period is clamped.
 const PERIODS: std::ops::RangeInclusive<Duration> = Duration::from_millis(20)..=Duration::from_secs(60);
 
-/// How a session ended.
+/// The reason why a session ended.
 pub(super) enum End {
     Stopped,
     Redirected(String),
-    /// The cluster does not know the node.
+    /// The manager reported that the node was removed from the cluster.
     Removed(String),
-    /// Another agent has this node's identity (failures D10).
+    /// Another agent is using this node's identity.
     Copied(String),
     Lost(String),
 }
@@ -48,34 +50,34 @@ pub(super) struct Link<'a> {
     inbound: Streaming<pb::ManagerMessage>,
     outgoing: mpsc::Sender<pb::AgentMessage>,
     sequence: Sequence,
-    /// Pieces of what is to run, of which more are to come.
+    /// The chunks of an incomplete assignment update.
     tasks: Delivery<TaskAssignment>,
-    /// The same of their secrets and configs.
+    /// The chunks of an incomplete update of secrets and configs.
     values: Delivery<NodeValue>,
-    /// The same of the certificates of routes.
+    /// The chunks of an incomplete update of route certificates.
     certificates: Delivery<NodeValue>,
-    /// What those come in.
+    /// Decrypts the secrets, configs and certificates of this session.
     envelope: Envelope,
-    /// The same of the network view.
+    /// The chunks of an incomplete network view update.
     view: ViewDelivery,
-    /// The same of the images that are fetched ahead.
+    /// The chunks of an incomplete update of the images to prefetch.
     ahead: Delivery<ImageAhead>,
-    /// Counts the agent's sessions.
+    /// The number of this session since the agent started.
     number: u64,
     logs: LogPublisher,
     readings: Readings,
     period: Duration,
-    /// When it is given up unless the manager says something.
+    /// The time at which the session times out unless the manager sends a message.
     silent_at: Instant,
 }
 
 impl<'a> Link<'a> {
-    /// Opens a session with a manager and serves it to its end.
+    /// Opens a session with a manager and serves it until it ends.
     pub(super) async fn run(agent: &'a mut Connector, manager: &str) -> End {
         let (stop, patience) = (agent.stop.clone(), agent.book.patience(manager));
         let session = async {
             let opening = Self::open(agent, manager);
-            let link = timeout(patience, opening).await.map_err(|_| End::Lost(format!("no session within {} ms", patience.as_millis())))?;
+            let link = timeout(patience, opening).await.map_err(|_| End::Lost(format!("timed out opening a session after {} ms", patience.as_millis())))?;
             let mut link = link?;
             let farewell = link.agent.farewell.clone();
             match farewell.run_until_cancelled(link.serve()).await {
@@ -106,7 +108,7 @@ impl<'a> Link<'a> {
         let mut inbound = answer.into_inner();
         let first = inbound.message().await.map_err(|status| refused(&status))?;
         let Some(pb::ManagerMessage { stamp, item: Some(Hear::Welcome(welcome)) }) = first else {
-            return Err(End::Lost("the manager's first message is no welcome".to_owned()));
+            return Err(End::Lost("the manager's first message was not a welcome message".to_owned()));
         };
         let stamp = stamped(stamp)?;
         let sequence = Sequence::begin(&mut agent.fence, stamp).map_err(|refused| End::Lost(refused.to_string()))?;
@@ -138,7 +140,7 @@ impl<'a> Link<'a> {
         self.agent.removal.denied();
         self.learn(stamp, welcome).await?;
         self.agent.book.succeeded(manager);
-        tracing::info!(%manager, term = stamp.term, period = ?self.period, "session open");
+        tracing::info!(%manager, term = stamp.term, period = ?self.period, "session opened");
         let presence = Presence::Open { manager: manager.to_owned(), incarnation: stamp.incarnation, term: stamp.term };
         self.agent.status.send_modify(|status| {
             status.presence = presence;
@@ -148,7 +150,8 @@ impl<'a> Link<'a> {
         Ok(())
     }
 
-    /// Who the managers are, where, and how often they want to hear of this node.
+    /// Records the managers' identities and addresses and the heartbeat period from a welcome
+    /// message.
     async fn learn(&mut self, stamp: SessionStamp, welcome: pb::Welcome) -> Result<(), End> {
         self.set_period(welcome.heartbeat_period_ms);
         self.agent.book.learn(&welcome.manager_addresses);
@@ -160,14 +163,15 @@ impl<'a> Link<'a> {
         self.command(Command::Opened { incarnation, term, managers: welcome.manager_addresses, known }).await
     }
 
-    /// Says that this agent will be back soon. The manager ends the session once that is in the log.
+    /// Notifies the manager that this agent is restarting. The manager closes the session once it
+    /// has committed the notice.
     async fn part(&mut self) -> Result<std::convert::Infallible, End> {
         say(&self.outgoing, Say::Farewell(pb::Farewell {}))?;
         while let Ok(Some(_)) = self.inbound.message().await {}
         Err(End::Stopped)
     }
 
-    /// Serves the session until it ends; how it ended is always the error.
+    /// Serves the session until it ends. The reason is always returned as the error.
     async fn serve(&mut self) -> Result<std::convert::Infallible, End> {
         let mut beat_at = Instant::now() + self.period;
         let reports = Arc::clone(&self.agent.reports);
@@ -180,7 +184,7 @@ impl<'a> Link<'a> {
                     self.hear(message.ok_or_else(|| End::Lost("the manager closed the session".to_owned()))?).await?;
                 }
                 () = sleep_until(self.silent_at) => {
-                    return Err(End::Lost(format!("the manager was silent for {} ms", 2 * self.period.as_millis())));
+                    return Err(End::Lost(format!("no message from the manager for {} ms", 2 * self.period.as_millis())));
                 }
                 () = sleep_until(beat_at) => {
                     say(&self.outgoing, Say::Heartbeat(pb::Heartbeat {}))?;
@@ -223,15 +227,15 @@ impl<'a> Link<'a> {
             Some(Hear::ReportsCommitted(count)) => self.agent.reports.committed(count),
             Some(Hear::HeartbeatPeriodMs(period)) => self.set_period(period),
             Some(Hear::RenewNow(pb::RenewNow {})) => self.agent.status.send_modify(|status| status.renewals_wanted += 1),
-            // A further welcome: there are other managers than before.
+            // A repeated welcome message means that the set of managers has changed.
             Some(Hear::Welcome(welcome)) => self.learn(stamp, welcome).await?,
-            // A later manager may say more than this agent knows.
+            // A newer manager may send message types that this agent does not support.
             None => {}
         }
         Ok(())
     }
 
-    /// What the node is to run goes to the worker, once it is whole.
+    /// Collects assignment chunks and passes the complete update to the worker.
     async fn assign(&mut self, piece: pb::Assignments) -> Result<(), End> {
         let more = piece.more;
         match self.tasks.gather(read(piece)?, more) {
@@ -240,7 +244,7 @@ impl<'a> Link<'a> {
         }
     }
 
-    /// So do secrets and configs.
+    /// Collects chunks of secrets and configs and passes the complete update to the worker.
     async fn hold(&mut self, piece: pb::ValuePiece) -> Result<(), End> {
         let more = piece.more;
         match self.values.gather(self.envelope.open(piece).map_err(unreadable)?, more) {
@@ -249,7 +253,7 @@ impl<'a> Link<'a> {
         }
     }
 
-    /// Certificates go to the data path.
+    /// Collects certificate chunks and passes the complete update to the data path.
     fn certify(&mut self, piece: pb::ValuePiece) -> Result<(), End> {
         let more = piece.more;
         if let Some(whole) = self.certificates.gather(self.envelope.open(piece).map_err(unreadable)?, more) {
@@ -258,18 +262,20 @@ impl<'a> Link<'a> {
         Ok(())
     }
 
-    /// A network view goes to the applier, once it is whole; nobody waits for that.
+    /// Collects network view chunks and passes the complete update to the applier, without waiting
+    /// for it to be applied.
     fn look_around(&mut self, piece: pb::NetworkPiece) -> Result<(), End> {
         let (more, version) = (piece.more, Version(piece.version));
         let piece = if self.agent.data_path.reads_views() { read(piece)? } else { ViewDelivery::default() };
         if let Some(whole) = self.view.gather(piece, more) {
-            // The next session begins with a whole view.
+            // A mismatch ends the session, and the next one starts with a full view.
             self.agent.views.take(self.number, version, whole).map_err(|misfit| End::Lost(misfit.to_string()))?;
         }
         Ok(())
     }
 
-    /// What later tasks need is fetched beside all else.
+    /// Collects prefetch chunks and passes the complete update to the prefetcher, which pulls the
+    /// images in the background.
     fn look_ahead(&mut self, piece: pb::AheadPiece) -> Result<(), End> {
         let more = piece.more;
         if let Some(whole) = self.ahead.gather(read(piece)?, more) {
@@ -278,9 +284,11 @@ impl<'a> Link<'a> {
         Ok(())
     }
 
-    /// Waits while the worker is far behind (a disk that hangs): a node that cannot save what it is told should be missed by the managers.
+    /// Sends a command to the worker, waiting while its queue is full, for example because the disk
+    /// hangs. Heartbeats stop in the meantime, so the managers notice a node that cannot persist
+    /// its assignments.
     async fn command(&mut self, command: Command) -> Result<(), End> {
-        self.agent.commands.send(command).await.map_err(|_| End::Lost("the worker has ended".to_owned()))
+        self.agent.commands.send(command).await.map_err(|_| End::Lost("the agent's worker has stopped".to_owned()))
     }
 
     fn set_period(&mut self, period_ms: u64) {
@@ -290,7 +298,7 @@ impl<'a> Link<'a> {
 }
 
 fn say(outgoing: &mpsc::Sender<pb::AgentMessage>, item: Say) -> Result<(), End> {
-    let stuck = |_| End::Lost("the connection does not move".to_owned());
+    let stuck = |_| End::Lost("the connection to the manager is stalled".to_owned());
     outgoing.try_send(pb::AgentMessage { item: Some(item) }).map_err(stuck)
 }
 
@@ -298,9 +306,9 @@ fn read<P, T: TryFrom<P, Error = FieldError>>(piece: P) -> Result<T, End> {
     piece.try_into().map_err(unreadable)
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "it is what `map_err` gives")]
+#[expect(clippy::needless_pass_by_value, reason = "`map_err` passes the error by value")]
 fn unreadable(error: FieldError) -> End {
-    End::Lost(format!("what the manager tells cannot be read: {error}"))
+    End::Lost(format!("failed to decode a message from the manager: {error}"))
 }
 
 fn stamped(stamp: Option<pb::Stamp>) -> Result<SessionStamp, End> {
@@ -308,7 +316,7 @@ fn stamped(stamp: Option<pb::Stamp>) -> Result<SessionStamp, End> {
     stamp.ok_or_else(|| End::Lost(Refused::Unstamped.to_string()))
 }
 
-/// What a manager's refusal means.
+/// Converts a gRPC error from a manager into the reason for ending the session.
 fn refused(status: &Status) -> End {
     if let Some(leader) = status::leader(status) {
         return End::Redirected(leader.to_owned());

@@ -1,4 +1,5 @@
-//! What a session tells of the data path beside the tasks: which views were applied, and how it is.
+//! The data path updates that a session sends to the manager: the applied view versions, the
+//! draining containers and the data path's status.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -19,10 +20,11 @@ pub(super) struct News {
 }
 
 impl News {
-    /// The news of one session. It begins with how the data path is.
+    /// Creates the updates for one session. The current status of the data path is always sent at
+    /// the start.
     pub(super) fn of(session: u64, views: &Views, data_path: &dyn DataPath) -> Self {
         let (mut report, mut answering) = (data_path.report(), data_path.answering());
-        // A new session knows of nobody.
+        // The manager starts a new session with an empty set of draining containers.
         if answering.borrow().is_empty() {
             answering.mark_unchanged();
         } else {
@@ -35,11 +37,12 @@ impl News {
         Self { session, applied: views.applied(), report, answering }
     }
 
-    /// Waits for the next one. Nothing is lost when it is dropped before.
+    /// Waits for the next update. This method is cancel safe.
     pub(super) async fn next(&mut self) -> Say {
         loop {
             tokio::select! {
-                // First whom a view has taken away and who still answers, then that it is applied.
+                // The containers that a view removed and that are still draining must be reported
+                // before the view is acknowledged.
                 biased;
                 Ok(()) = self.answering.changed() => {
                     let addresses = self.answering.borrow_and_update().iter().map(ToString::to_string).collect();
@@ -47,7 +50,7 @@ impl News {
                 }
                 Ok(()) = self.report.changed() => return Say::Network((&*self.report.borrow_and_update()).into()),
                 Ok(()) = self.applied.changed() => {
-                    // It may have come between the two looks.
+                    // The draining set may have changed after its branch was polled.
                     if self.answering.has_changed().unwrap_or_default() {
                         self.applied.mark_changed();
                         continue;

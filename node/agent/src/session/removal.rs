@@ -1,17 +1,18 @@
-//! Whether the node was removed from the cluster. One manager's word is not enough: to believe it stops every container. A manager that does not
-//! lead may send the node to the leader, and so leave the word to it.
+//! Decides whether the node was removed from the cluster. A single rejection is not enough, because
+//! accepting the removal stops every container. A follower that redirects the node to the leader
+//! counts as agreeing with the leader.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// It must be said at least this often …
+/// The minimum number of rejections.
 const TIMES: u32 = 3;
-/// … over this time, when every manager says so …
+/// How long the rejections must persist if every manager agrees.
 const BY_ALL: Duration = Duration::from_secs(2);
-/// … or over this time, when the others do not answer.
+/// How long the rejections must persist if some managers do not respond.
 const BY_SOME: Duration = Duration::from_secs(30);
 
-/// What managers have said, one after the other, without any of them opening a session.
+/// Tracks consecutive responses that report the node as removed, with no session opened in between.
 #[derive(Debug, Default)]
 pub(crate) struct Removal {
     since: Option<Instant>,
@@ -20,7 +21,8 @@ pub(crate) struct Removal {
 }
 
 impl Removal {
-    /// A manager said that the node was removed. Whether that is to be believed now.
+    /// Records that a manager rejected the node as removed. Returns whether the removal is now
+    /// confirmed.
     pub(super) fn said<'a>(&mut self, manager: &str, mut managers: impl Iterator<Item = &'a String>, now: Instant) -> bool {
         let since = *self.since.get_or_insert(now);
         self.times += 1;
@@ -29,14 +31,15 @@ impl Removal {
         self.times >= TIMES && now.duration_since(since) >= enough
     }
 
-    /// A manager sent the node to the leader: it does not speak for itself.
+    /// Records that a manager redirected the node to the leader, which counts as agreeing with the
+    /// leader.
     pub(super) fn deferred(&mut self, manager: &str) {
         if self.since.is_some() {
             self.by.insert(manager.to_owned());
         }
     }
 
-    /// A manager knows the node.
+    /// Discards the recorded rejections because a manager accepted the node.
     pub(super) fn denied(&mut self) {
         *self = Self::default();
     }

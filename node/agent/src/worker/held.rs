@@ -1,4 +1,4 @@
-//! What the worker asks of a task that it holds beyond its turns: what is written of it, and what its container is made from.
+//! Derives task store records and runtime inputs from a tracked task.
 
 use std::sync::Arc;
 
@@ -12,12 +12,14 @@ pub(super) fn record(held: &HeldTask, task: TaskId) -> Record {
     Record::Remembered(task, Box::new(held.memory.clone()))
 }
 
-/// Whether its end could be a failure, which would be told with the last lines of its log.
+/// Returns whether an exit of the container could fail the task, in which case the status includes
+/// its last log lines.
 pub(super) fn may_fail(held: &HeldTask) -> bool {
     !held.memory.status.state.is_terminal() && (!held.memory.stop_asked || held.memory.is_unhealthy())
 }
 
-/// The contents of its secrets and configs, in the order of its spec; none while one of them is missing.
+/// Returns the contents of the task's secrets and configs in spec order, or `None` if any is
+/// missing.
 pub(super) fn values(held: &HeldTask, kept: &Items<NodeValue>) -> Option<Vec<Payload>> {
     let Some(assignment) = &held.assignment else { return Some(Vec::new()) };
     let find = |mount: &ValueMount| {
@@ -27,7 +29,7 @@ pub(super) fn values(held: &HeldTask, kept: &Items<NodeValue>) -> Option<Vec<Pay
     assignment.spec.container.values.iter().map(find).collect()
 }
 
-/// What its container is made from.
+/// Returns the configuration of the task's container, or `None` if the task is unassigned.
 pub(super) fn config(held: &HeldTask, node: NodeId) -> Option<ContainerConfig> {
     let assignment = held.assignment.as_ref()?;
     let name = match assignment.slot {

@@ -1,4 +1,4 @@
-//! What the runtime does for one task, beside the worker's loop.
+//! Jobs: the runtime calls for one task, which run concurrently with the worker's loop.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -11,20 +11,22 @@ use cluster_types::{ContainerPhase, Observed, Payload, TaskId};
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::Semaphore;
 
-/// Root file systems made at the same time.
+/// The maximum number of root file systems that are created concurrently.
 const PREPARES: usize = 8;
-/// Containers started at the same time.
+/// The maximum number of containers that are started concurrently.
 const STARTS: usize = 8;
-/// Everything else at the same time.
+/// The maximum number of concurrent stops, removals and inspections.
 const OTHERS: usize = 32;
-/// Checks of containers that run at the same time. Those beyond wait: a host is not to be busy with asking only.
+/// The maximum number of concurrent probes. Further probes wait, so that probing cannot saturate
+/// the host.
 const PROBES: usize = 32;
-/// Lines of a failed container's log that its status shows.
+/// The number of log lines that the status of a failed container includes.
 const LAST_LINES: u64 = 5;
-/// How long they may take to read: the end of a container is told in any case.
+/// The timeout for reading those lines. The container's exit is reported even if it expires.
 const READING: Duration = Duration::from_secs(2);
 
-/// How much may happen at the same time. A slow download holds back nothing, and no start a stop.
+/// Separate concurrency limits for each kind of job, so that a slow download blocks nothing and
+/// starts never delay stops.
 #[derive(Clone)]
 pub(super) struct Permits {
     prepares: Arc<Semaphore>,
@@ -41,7 +43,7 @@ impl Default for Permits {
 }
 
 impl Permits {
-    /// For a check.
+    /// Returns the semaphore that limits probes.
     pub(super) fn probes(&self) -> &Semaphore {
         &self.probes
     }
@@ -55,17 +57,18 @@ impl Permits {
     }
 }
 
-/// How a job ended.
+/// The result of a job.
 pub(super) struct Finished {
     pub(super) task: TaskId,
     pub(super) acted: Option<(Action, Outcome)>,
     pub(super) observed: Result<Observed, RuntimeError>,
-    /// What a container that has ended printed last.
+    /// The last lines of output of an exited container.
     pub(super) last_lines: Option<String>,
 }
 
 impl Finished {
-    /// Looks at the container, and with `listen` also into the log of one that has ended.
+    /// Inspects the container. If `listen` is set and the container has exited, also reads its last
+    /// log lines.
     async fn with(runtime: &dyn Runtime, task: TaskId, acted: Option<(Action, Outcome)>, listen: bool) -> Self {
         let observed = caught(runtime.observe(task)).await;
         let ended = observed.as_ref().is_ok_and(|observed| observed.phase == ContainerPhase::Exited);
@@ -74,13 +77,14 @@ impl Finished {
     }
 }
 
-/// Looks at a container.
+/// Inspects a container.
 pub(super) async fn look(runtime: Arc<dyn Runtime>, permits: Permits, task: TaskId, listen: bool) -> Finished {
     let _permit = permits.of(None).acquire().await;
     Finished::with(runtime.as_ref(), task, None, listen).await
 }
 
-/// The last lines of a log, the oldest cut away where they are too long. None when there are none, or they cannot be read in time.
+/// Returns the last lines of a container's log, truncated at the start if they are too long.
+/// Returns `None` if there are none or they cannot be read in time.
 async fn last_lines(runtime: &dyn Runtime, task: TaskId) -> Option<String> {
     let read = async {
         let lines = runtime.logs(task, LogOptions { tail: Some(LAST_LINES), ..LogOptions::default() }).await.ok()?;
@@ -93,13 +97,13 @@ async fn last_lines(runtime: &dyn Runtime, task: TaskId) -> Option<String> {
     (!text.is_empty()).then(|| text[from..].to_owned())
 }
 
-/// What a container is made from, and what it gets when it starts.
+/// The configuration for creating a container, and the secrets and configs for starting it.
 pub(super) struct Given {
     pub(super) config: Option<ContainerConfig>,
     pub(super) values: Vec<Payload>,
 }
 
-/// Does one thing to a container, then looks at it.
+/// Performs an action on a container and then inspects it.
 pub(super) async fn act(runtime: Arc<dyn Runtime>, permits: Permits, task: TaskId, action: Action, given: Given, listen: bool) -> Finished {
     let done = match action {
         Action::Prepare => prepare(runtime.as_ref(), &permits, given.config.as_ref()).await,
@@ -108,35 +112,36 @@ pub(super) async fn act(runtime: Arc<dyn Runtime>, permits: Permits, task: TaskI
         Action::Remove => permitted(&permits, action, runtime.remove(task)).await,
     };
     if let Err(error) = &done {
-        tracing::warn!(%task, action = action.word(), %error, "the runtime could not do it");
+        tracing::warn!(%task, action = action.word(), %error, "container action failed");
     }
     Finished::with(runtime.as_ref(), task, Some((action, outcome(action, done))), listen).await
 }
 
-/// Waits for the image without a permit: many tasks may wait for one slow registry, and others are made meanwhile.
+/// Pulls the image and prepares the container. The pull holds no permit, so tasks that wait for a
+/// slow registry do not block others.
 async fn prepare(runtime: &dyn Runtime, permits: &Permits, config: Option<&ContainerConfig>) -> Result<(), RuntimeError> {
-    // Nobody wants it any more: the next step removes what there is.
+    // The task is no longer assigned. The next step removes whatever exists.
     let Some(config) = config else { return Ok(()) };
     let _image = caught(runtime.fetch(config)).await?;
     permitted(permits, Action::Prepare, runtime.prepare(config)).await
 }
 
-/// Does its part of an action when it is its turn.
+/// Runs `work` once a permit for the action is available.
 async fn permitted(permits: &Permits, action: Action, work: impl Future<Output = Result<(), RuntimeError>>) -> Result<(), RuntimeError> {
     let _permit = permits.of(Some(action)).acquire().await;
     caught(work).await
 }
 
-/// A runtime that panics has failed; the agent goes on.
+/// Converts a panic in the runtime into an error, so that the agent keeps running.
 pub(super) async fn caught<T>(work: impl Future<Output = Result<T, RuntimeError>>) -> Result<T, RuntimeError> {
-    let panicked = |_| Err(RuntimeError::Failed("the runtime panicked: a defect, see the daemon's log".to_owned()));
+    let panicked = |_| Err(RuntimeError::Failed("the container runtime panicked; this is a bug, see the daemon's log".to_owned()));
     AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(panicked)
 }
 
 fn outcome(action: Action, done: Result<(), RuntimeError>) -> Outcome {
     match done {
         Ok(()) => Outcome::Done,
-        // It is gone already: the observation says so, too.
+        // The container is already gone, which the following inspection confirms.
         Err(RuntimeError::Missing(_)) if matches!(action, Action::Stop | Action::Remove) => Outcome::Done,
         Err(error @ (RuntimeError::Image { .. } | RuntimeError::Rejected(_))) => Outcome::Rejected(error.to_string()),
         Err(error @ (RuntimeError::Failed(_) | RuntimeError::Missing(_))) => Outcome::Failed(error.to_string()),

@@ -1,4 +1,5 @@
-//! Checks of containers: run beside everything else, a bounded number at a time, and handed to the task machine as verdicts.
+//! Runs health and readiness probes in the background with bounded concurrency, and passes their
+//! results to the task state machine.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +12,10 @@ use cluster_types::{Check, TaskId};
 use super::Worker;
 use super::job::{Permits, caught};
 
-/// A runtime that has not ended a probe so long after the probe's own time will not.
+/// How long to wait beyond a probe's own timeout before assuming that the runtime is stuck.
 const SLACK: Duration = Duration::from_secs(60);
 
-/// How a probe ended.
+/// The result of a probe, with its task and check.
 pub(super) struct Probed {
     task: TaskId,
     check: Check,
@@ -22,7 +23,7 @@ pub(super) struct Probed {
 }
 
 impl Worker {
-    /// Begins a probe. The machine asks for the next one only when this one has ended.
+    /// Starts a probe. The state machine requests the next one only after this one has finished.
     pub(super) fn probe(&mut self, task: TaskId, check: Check) {
         let Some(held) = self.held.get(&task) else { return };
         let Some(time) = held.observed.checks.of(check).map(|how| how.timeout) else { return };
@@ -30,18 +31,19 @@ impl Worker {
         self.probes.spawn(async move { Probed { task, check, verdict: run(runtime, permits, task, check, time).await } });
     }
 
-    /// Hands the verdict to the machine.
+    /// Passes the result of a probe to the state machine.
     pub(super) fn take_in_probe(&mut self, probed: Result<Probed, tokio::task::JoinError>) {
         let Probed { task, check, verdict } = match probed {
             Ok(probed) => probed,
-            // Probes catch panics themselves, and are aborted only when the worker ends.
-            Err(error) => return tracing::error!(%error, "a probe was lost"),
+            // This is unexpected, because probes catch their own panics and are aborted only when
+            // the worker stops.
+            Err(error) => return tracing::error!(%error, "probe task failed unexpectedly"),
         };
         let now = self.clock.now();
         let Some(held) = self.held.get_mut(&task) else { return };
         held.probed(check, &verdict, now);
         if held.memory.is_unhealthy() {
-            tracing::info!(%task, "the container is unhealthy, so it is stopped");
+            tracing::info!(%task, "the container is unhealthy; stopping it");
         }
         self.ready.insert(task);
     }
@@ -50,14 +52,15 @@ impl Worker {
 async fn run(runtime: Arc<dyn Runtime>, permits: Permits, task: TaskId, check: Check, time: Duration) -> Verdict {
     let _permit = permits.probes().acquire().await;
     let probe = tokio::time::timeout(time.saturating_add(SLACK), caught(runtime.probe(task, check)));
-    let outcome = probe.await.unwrap_or_else(|_| Err(RuntimeError::Failed("the runtime does not end the probe".to_owned())));
+    let outcome = probe.await.unwrap_or_else(|_| Err(RuntimeError::Failed("timed out waiting for the runtime to finish the probe".to_owned())));
     if let Err(error) = &outcome {
-        tracing::warn!(%task, %error, "the container cannot be probed");
+        tracing::warn!(%task, %error, "failed to probe the container");
     }
     verdict(outcome, time)
 }
 
-/// What an outcome says of the container. A failure always says why, in its last line.
+/// Converts the runtime's outcome into a probe result. The last line of a failure always gives the
+/// cause.
 fn verdict(outcome: Result<ProbeOutcome, RuntimeError>, time: Duration) -> Verdict {
     let last = |mut output: String, line: &str| {
         output.truncate(output.floor_char_boundary(PROBE_BYTES.saturating_sub(line.len() + 1)));
@@ -67,12 +70,12 @@ fn verdict(outcome: Result<ProbeOutcome, RuntimeError>, time: Duration) -> Verdi
     match outcome {
         Ok(ProbeOutcome::Exited { code: 0, output }) => Verdict::Passed(output),
         Ok(ProbeOutcome::Exited { code, output }) if output.trim().is_empty() => {
-            Verdict::Failed(format!("the check ended with exit code {code}"))
+            Verdict::Failed(format!("the check exited with code {code}"))
         }
         Ok(ProbeOutcome::Exited { output, .. }) => Verdict::Failed(output),
-        Ok(ProbeOutcome::TimedOut { output }) => Verdict::Failed(last(output, &format!("the check did not end within {time:?}"))),
+        Ok(ProbeOutcome::TimedOut { output }) => Verdict::Failed(last(output, &format!("the check timed out after {time:?}"))),
         Ok(ProbeOutcome::NotRun(reason)) => {
-            tracing::debug!(reason, "a probe could not be run");
+            tracing::debug!(reason, "failed to run a probe");
             Verdict::Unknown
         }
         Err(_) => Verdict::Unknown,
@@ -90,11 +93,11 @@ mod tests {
             Verdict::Failed(text) => text,
             other => panic!("{other:?}"),
         };
-        assert_eq!(failed(ProbeOutcome::Exited { code: 3, output: " \n".to_owned() }), "the check ended with exit code 3");
+        assert_eq!(failed(ProbeOutcome::Exited { code: 3, output: " \n".to_owned() }), "the check exited with code 3");
         assert_eq!(failed(ProbeOutcome::Exited { code: 3, output: "refused\n".to_owned() }), "refused\n");
-        assert_eq!(failed(ProbeOutcome::TimedOut { output: String::new() }), "the check did not end within 2s");
+        assert_eq!(failed(ProbeOutcome::TimedOut { output: String::new() }), "the check timed out after 2s");
         let long = failed(ProbeOutcome::TimedOut { output: "ü".repeat(PROBE_BYTES) });
-        assert!(long.len() <= PROBE_BYTES && long.ends_with("\nthe check did not end within 2s"));
+        assert!(long.len() <= PROBE_BYTES && long.ends_with("\nthe check timed out after 2s"));
         assert_eq!(verdict(Ok(ProbeOutcome::NotRun("gone".to_owned())), time), Verdict::Unknown);
     }
 }

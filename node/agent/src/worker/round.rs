@@ -1,4 +1,5 @@
-//! One round of the worker: step, save, report, act.
+//! One round of the worker: step the ready tasks, save the results, report the statuses and start
+//! the actions.
 
 use std::sync::{Arc, PoisonError};
 
@@ -34,7 +35,7 @@ impl Worker {
         }
     }
 
-    /// One task has its turn.
+    /// Steps one task and adds its effects to the round.
     fn look_at(&mut self, task: TaskId, now: Timestamp, round: &mut Round) {
         let Some(held) = self.held.get_mut(&task) else { return };
         if let Some(wake_at) = held.wake_at {
@@ -65,7 +66,8 @@ impl Worker {
         }
     }
 
-    /// Writes what came up. When that fails, in whatever way, it stays to be written by a later round.
+    /// Writes the pending records and returns whether that succeeded. After an error or a panic,
+    /// the records are kept for a later round.
     async fn commit(&mut self, round: &Round) -> bool {
         let records = Arc::new(std::mem::take(&mut self.unsaved));
         let Some(ledger) = self.ledger.clone().filter(|_| !records.is_empty()) else { return true };
@@ -79,33 +81,37 @@ impl Worker {
             return true;
         };
         self.unsaved = Arc::unwrap_or_clone(records);
-        tracing::error!(%error, "what the node was told cannot be saved, so no container is started; trying again");
+        tracing::error!(%error, "failed to write to the task store; no containers will start until a retry succeeds");
         self.unsaved_matters = true;
         false
     }
 
-    /// Starts an action beside the loop. What was not saved is not acted on, except that stopping and removing go on: they free a full disk.
+    /// Starts an action in the background. If the round was not saved, only stops and removals
+    /// proceed, because they free space on a full disk.
     fn act(&mut self, task: TaskId, action: Action, saved: bool, now: Timestamp) {
         let makes = matches!(action, Action::Prepare | Action::Start);
         let is_early = action == Action::Start && writes_before(&self.held, task).is_some();
         let Some(held) = self.held.get_mut(&task) else { return };
-        // After a restart of the agent they come with the next session. One that is to stop may still write to a volume of this one.
+        // The start is postponed if secrets or configs are missing, as they are after an agent
+        // restart until the next session, or if a stopping task may still write to one of this
+        // task's volumes.
         let values = if action == Action::Start { held::values(held, &self.values) } else { Some(Vec::new()) };
         let Some(values) = values.filter(|_| (saved || !makes) && !is_early) else {
             held.busy = None;
             return self.wake(task, now.plus(RETRY));
         };
-        tracing::debug!(%task, action = action.word(), "acting");
+        tracing::debug!(%task, action = action.word(), "starting action");
         let (given, listen) = (Given { config: held::config(held, self.node), values }, held::may_fail(held));
         self.jobs.spawn(super::job::act(Arc::clone(&self.runtime), self.permits.clone(), task, action, given, listen));
     }
 
-    /// A job ended: what it did and what it saw.
+    /// Records the outcome of a finished job and the container state that it observed.
     pub(super) fn take_in(&mut self, finished: Result<Finished, tokio::task::JoinError>) {
         let finished = match finished {
             Ok(finished) => finished,
-            // Jobs catch panics themselves, and are aborted only when the worker ends.
-            Err(error) => return tracing::error!(%error, "a job of the runtime was lost"),
+            // This is unexpected, because jobs catch their own panics and are aborted only when the
+            // worker stops.
+            Err(error) => return tracing::error!(%error, "runtime job failed unexpectedly"),
         };
         let (now, wall) = (self.clock.now(), self.clock.wall());
         let task = finished.task;
@@ -118,7 +124,7 @@ impl Worker {
                 self.ready.insert(task);
             }
             Err(error) => {
-                tracing::warn!(%task, %error, "the container cannot be observed; trying again");
+                tracing::warn!(%task, %error, "failed to inspect the container; retrying");
                 held.stale = true;
                 self.wake(task, now.plus(RETRY));
             }
@@ -126,7 +132,7 @@ impl Worker {
     }
 }
 
-/// What came of stepping the tasks that were ready.
+/// The effects collected from stepping the ready tasks.
 #[derive(Default)]
 pub(super) struct Round {
     statuses: Vec<(TaskId, TaskStatus)>,

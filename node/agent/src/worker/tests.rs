@@ -1,4 +1,5 @@
-//! The worker alone: a full disk, many tasks, and an agent that ends at any moment.
+//! Tests of the worker in isolation, with a full disk, many tasks, and an agent that stops at
+//! arbitrary moments.
 
 mod health;
 
@@ -80,7 +81,7 @@ async fn eventually(what: &str, holds: impl Fn() -> bool) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), looking).await.unwrap_or_else(|_| panic!("it never came to this: {what}"));
+    tokio::time::timeout(Duration::from_secs(60), looking).await.unwrap_or_else(|_| panic!("timed out waiting for: {what}"));
 }
 
 #[tokio::test]
@@ -95,8 +96,8 @@ async fn a_full_disk_starts_nothing_and_stops_what_it_must() {
     worker.tell(full([wanted(1, DesiredState::Shutdown), wanted(2, DesiredState::Running)])).await;
     eventually("the first is stopped", || runtime.running().is_empty()).await;
     let before = worker.asked().failed;
-    eventually("it was tried again", || worker.asked().failed > before + 1).await;
-    assert!(!runtime.has(TaskId::from_bits(2)), "a container was made of what was not saved");
+    eventually("the write is retried", || worker.asked().failed > before + 1).await;
+    assert!(!runtime.has(TaskId::from_bits(2)), "a container was created for an unsaved assignment");
     worker.ledger.lock().unwrap().swap_file(disk);
     eventually("the second runs once there is space", || runtime.running() == [TaskId::from_bits(2)]).await;
     worker.end().await;
@@ -112,7 +113,7 @@ async fn a_thousand_assignments_cost_few_writes() {
     let worker = Running::start(folder.path(), &runtime).await;
     worker.tell(full((0..TASKS).map(|number| wanted(number, DesiredState::Running)))).await;
     eventually("all run", || runtime.running().len() == 1000).await;
-    eventually("all are to be reported", || worker.reports.take(usize::MAX).is_empty()).await;
+    eventually("all statuses are taken", || worker.reports.take(usize::MAX).is_empty()).await;
     let asked = worker.asked();
     assert!(asked.durable < 1000, "the writes are not grouped");
     assert!(asked.durable >= 2, "assignments and starts must reach the disk first");
@@ -131,11 +132,11 @@ async fn tasks_that_wait_for_their_image_hold_back_no_other() {
         Arc::new(assignment)
     };
     worker.tell(full((1..=50).map(slow).chain([wanted(99, DesiredState::Running)]))).await;
-    eventually("the one whose image is here runs", || runtime.running() == [TaskId::from_bits(99)]).await;
+    eventually("the task whose image is present runs", || runtime.running() == [TaskId::from_bits(99)]).await;
     worker.end().await;
 }
 
-/// Rounds without the loop, until nothing is left to do.
+/// Runs rounds without the worker's loop until no job is left.
 async fn settle(worker: &mut Worker) {
     worker.round().await;
     while let Some(finished) = worker.jobs.join_next().await {
@@ -185,12 +186,12 @@ async fn what_a_write_that_panicked_was_to_save_is_saved_before_anything_acts_on
     worker.ledger.as_ref().unwrap().lock().unwrap().asked.panics = 1;
     worker.hear(full([wanted(1, DesiredState::Running)]));
     worker.round().await;
-    assert!(!runtime.has(TaskId::from_bits(1)) && worker.jobs.is_empty(), "nothing is made of what was not saved");
-    // The next round: another task is ready, and the first one is tried again.
+    assert!(!runtime.has(TaskId::from_bits(1)) && worker.jobs.is_empty(), "no container may be created for an unsaved assignment");
+    // The next round retries the write and the task.
     worker.ready.insert(TaskId::from_bits(1));
     worker.round().await;
     let known = Ledger::open(folder.path()).unwrap().ledger.contents().tasks.clone();
-    assert!(known.contains_key(&TaskId::from_bits(1)), "it acts on what the disk does not have");
+    assert!(known.contains_key(&TaskId::from_bits(1)), "the worker acted on an unsaved assignment");
     settle(&mut worker).await;
     assert!(runtime.has(TaskId::from_bits(1)));
 }
@@ -203,7 +204,7 @@ async fn a_removal_that_was_cut_short_goes_on_without_managers() {
     worker.hear(full([wanted(1, DesiredState::Running)]));
     settle(&mut worker).await;
     worker.hear(full([]));
-    // One round only: the agent dies while the container is being stopped.
+    // After only one round, the agent crashes while the container is being stopped.
     worker.round().await;
     drop(worker);
     assert_eq!(runtime.running(), [TaskId::from_bits(1)]);
@@ -212,7 +213,8 @@ async fn a_removal_that_was_cut_short_goes_on_without_managers() {
     assert!(!runtime.has(TaskId::from_bits(1)) && worker.held.is_empty());
 }
 
-/// An agent that ends at any moment, again and again, and what it is told meanwhile.
+/// Repeatedly starts a worker, sends it assignments and stops it after the given number of
+/// microseconds.
 async fn restless(ends_after: &[u16], last: DesiredState) {
     let folder = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());

@@ -1,4 +1,5 @@
-//! A manager for tests: the dispatcher's protocol on loopback, and each session in the test's hands.
+//! A fake manager that serves the dispatcher protocol on loopback and lets the test script each
+//! session.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -19,13 +20,13 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::{Dial, DialError};
 
-/// Longest wait for what must come.
+/// How long to wait for an expected message.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Subscription of the message that stands for the end of a stream of lines.
+/// The subscription ID of the marker message that represents the end of a log stream.
 pub(super) const LOG_ENDED: &str = "ended";
 
-/// A channel without TLS.
+/// Creates channels without TLS.
 pub(super) struct Plain;
 
 impl Dial for Plain {
@@ -44,7 +45,7 @@ pub(super) struct FakeManager {
     _server: AbortOnDropHandle<()>,
 }
 
-/// A session as the manager sees it. Dropped, it breaks.
+/// The manager's end of a session. Dropping it closes the session.
 pub(super) struct FakeSession {
     pub(super) hello: pb::Hello,
     said: Streaming<pb::AgentMessage>,
@@ -54,7 +55,7 @@ pub(super) struct FakeSession {
     received: u64,
 }
 
-/// An agent that came for an errand, as the manager sees it.
+/// The manager's end of a relay stream that an agent opened.
 pub(super) struct Visit {
     pub(super) said: Streaming<pb::FromNode>,
     pub(super) say: mpsc::Sender<Result<pb::ToNode, Status>>,
@@ -134,7 +135,7 @@ impl FakeManager {
         Self { address, sessions: opened, logs: published, visits: came, refusals, _server: server }
     }
 
-    /// The next sessions are refused, one with each of these.
+    /// Rejects the next sessions, one for each status.
     pub(super) fn refuse(&self, statuses: impl IntoIterator<Item = Status>) {
         self.refusals.lock().unwrap().extend(statuses);
     }
@@ -143,12 +144,12 @@ impl FakeManager {
         self.refusals.lock().unwrap().len()
     }
 
-    /// The next session, before its welcome.
+    /// Accepts the next session without sending a welcome message.
     pub(super) async fn session(&mut self) -> FakeSession {
-        timeout(PATIENCE, self.sessions.recv()).await.expect("no session came").unwrap()
+        timeout(PATIENCE, self.sessions.recv()).await.expect("timed out waiting for a session").unwrap()
     }
 
-    /// The next session, welcomed in a term.
+    /// Accepts the next session and sends a welcome message for `term`.
     pub(super) async fn welcome(&mut self, term: u64) -> FakeSession {
         let mut session = self.session().await;
         session.term = term;
@@ -157,18 +158,18 @@ impl FakeManager {
     }
 
     pub(super) async fn visit(&mut self) -> Visit {
-        timeout(PATIENCE, self.visits.recv()).await.expect("nobody came").unwrap()
+        timeout(PATIENCE, self.visits.recv()).await.expect("timed out waiting for a relay stream").unwrap()
     }
 
     pub(super) async fn log(&mut self) -> pb::PublishLogsRequest {
-        timeout(PATIENCE, self.logs.recv()).await.expect("no lines came").unwrap()
+        timeout(PATIENCE, self.logs.recv()).await.expect("timed out waiting for log lines").unwrap()
     }
 }
 
 impl Visit {
-    /// The next thing that the agent says; none when it has gone.
+    /// Returns the agent's next message, or `None` if it closed the stream.
     pub(super) async fn next(&mut self) -> Option<pb::from_node::Item> {
-        let message = timeout(PATIENCE, self.said.message()).await.expect("the agent said nothing");
+        let message = timeout(PATIENCE, self.said.message()).await.expect("timed out waiting for a message from the agent");
         message.ok().flatten().and_then(|message| message.item)
     }
 
@@ -191,7 +192,7 @@ impl FakeSession {
         self.piece(false, delivery).await;
     }
 
-    /// What the node is to run, or a part of it when `more` is to come.
+    /// Sends assignments. `more` indicates that further chunks follow.
     pub(super) async fn piece(&mut self, more: bool, delivery: &Delivery<TaskAssignment>) {
         for piece in pieces::assignments(delivery) {
             self.sequence += 1;
@@ -199,14 +200,14 @@ impl FakeSession {
         }
     }
 
-    /// A change of the network view, or a part of one. It does not count in the sequence.
+    /// Sends a network view update, or a chunk of one. It does not advance the sequence number.
     pub(super) async fn view(&mut self, version: u64, more: bool, delivery: &Delivery<ViewItem>) {
         for piece in pieces::Wording::default().pieces(delivery, None, Version(version)) {
             self.say(Item::Network(pb::NetworkPiece { more, ..piece })).await;
         }
     }
 
-    /// What the node is to fetch ahead.
+    /// Sends the images that the node must prefetch.
     pub(super) async fn ahead(&self, delivery: &Delivery<ImageAhead>) {
         for piece in pieces::ahead(delivery) {
             self.say(Item::Ahead(piece)).await;
@@ -223,16 +224,16 @@ impl FakeSession {
     }
 
     pub(super) async fn next(&mut self) -> Said {
-        let message = timeout(PATIENCE, self.said.message()).await.expect("the agent said nothing").unwrap();
+        let message = timeout(PATIENCE, self.said.message()).await.expect("timed out waiting for a message from the agent").unwrap();
         message.expect("the agent closed the session").item.unwrap()
     }
 
-    /// Waits until the agent gives the session up.
+    /// Waits until the agent closes the session.
     pub(super) async fn ended(&mut self) {
-        while let Ok(Some(_)) = timeout(PATIENCE, self.said.message()).await.expect("the agent kept the session") {}
+        while let Ok(Some(_)) = timeout(PATIENCE, self.said.message()).await.expect("the agent did not close the session") {}
     }
 
-    /// Reads reports until a task is in a state, without confirming them.
+    /// Reads reports until a task reaches `state`, without acknowledging them.
     pub(super) async fn until(&mut self, task: TaskId, state: TaskState) -> TaskStatus {
         loop {
             let Said::Report(report) = self.next().await else { continue };
@@ -246,7 +247,7 @@ impl FakeSession {
         }
     }
 
-    /// Confirms everything that was read so far.
+    /// Acknowledges all reports read so far.
     pub(super) async fn confirm(&self) {
         self.say(Item::ReportsCommitted(self.received)).await;
     }

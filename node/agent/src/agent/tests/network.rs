@@ -1,4 +1,4 @@
-//! Network views and reports of the data path, over sessions.
+//! Tests of how sessions carry network views and data path reports.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -9,7 +9,8 @@ use cluster_types::{NetworkId, NetworkView, NodeNetwork, ServiceId, Turnover, Ve
 use super::*;
 use crate::DataPath;
 
-/// Remembers the names of the networks that it carries, and refuses as often as it is told.
+/// A data path that records the names of the applied networks and fails a configured number of
+/// times.
 struct FakePath {
     carries: Mutex<Vec<String>>,
     refusals: AtomicU32,
@@ -70,7 +71,7 @@ async fn pieces_are_applied_as_one_and_acknowledged() {
     let _agent = agent_over(&lab, &path).await;
     let mut session = lab.manager.welcome(1).await;
     session.view(5, true, &view(true, &[1])).await;
-    // Assignments do not wait for a view that is not whole.
+    // Assignments do not wait for an incomplete view.
     session.assign(&full(vec![running(1)])).await;
     session.until(task(1), TaskState::Running).await;
     assert_eq!(path.carries(), Vec::<String>::new());
@@ -81,7 +82,7 @@ async fn pieces_are_applied_as_one_and_acknowledged() {
     session.view(9, false, &gone).await;
     assert_eq!(session.applied().await, 9);
     assert_eq!(path.carries(), ["net-2", "net-3"]);
-    // Nothing of this node changed: the version alone.
+    // Nothing changed for this node, so only the version is sent.
     session.say(Item::Network(pb::NetworkPiece { version: 12, ..Default::default() })).await;
     assert_eq!(session.applied().await, 12);
 }
@@ -94,7 +95,7 @@ async fn what_the_data_path_refuses_is_tried_again_and_not_acknowledged_before()
     session.view(5, false, &view(true, &[1])).await;
     eventually("refused", || path.refusals.load(Ordering::SeqCst) == 0).await;
     assert_eq!(path.carries(), Vec::<String>::new());
-    // The session goes on meanwhile.
+    // The session continues in the meantime.
     session.assign(&full(vec![running(1)])).await;
     session.until(task(1), TaskState::Running).await;
     assert_eq!(session.applied().await, 5);
@@ -108,7 +109,7 @@ async fn a_view_outlives_its_session_and_a_full_one_replaces_it() {
     let mut session = lab.manager.welcome(1).await;
     session.view(5, false, &view(true, &[1, 2])).await;
     assert_eq!(session.applied().await, 5);
-    // One piece of a change is lost with the session.
+    // The session ends after the first chunk of an update.
     session.view(6, true, &view(false, &[4])).await;
     drop(session);
     let mut session = lab.manager.welcome(1).await;
@@ -116,7 +117,7 @@ async fn a_view_outlives_its_session_and_a_full_one_replaces_it() {
     session.until(task(1), TaskState::Running).await;
     assert_eq!(path.carries(), ["net-1", "net-2"]);
     session.view(8, false, &view(true, &[2, 3])).await;
-    // Neither the old session's version nor the lost one is told in this session.
+    // The new session acknowledges neither the old session's version nor the incomplete one.
     assert_eq!(session.applied().await, 8);
     assert_eq!(path.carries(), ["net-2", "net-3"]);
 }
@@ -171,5 +172,5 @@ async fn a_removed_node_carries_nothing() {
     session.applied().await;
     lab.manager.refuse((0..1000).map(|_| Status::from(cluster_api::ApiError::removed())));
     drop(session);
-    eventually("nothing is carried", || path.carries().is_empty()).await;
+    eventually("the network view is cleared", || path.carries().is_empty()).await;
 }

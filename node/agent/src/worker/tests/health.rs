@@ -1,11 +1,12 @@
-//! Containers that are asked how they are: what is reported, what waits for nobody, and what an agent finds again.
+//! Tests of health and readiness checks in the worker: status reports, slow probes and agent
+//! restarts.
 
 use cluster_runtime::FakeProbe;
 use cluster_types::{Check, HealthSpec, HealthState, HealthTest, TaskStatus};
 
 use super::*;
 
-/// Asked every few milliseconds. The start period of the fake's containers is over when they start.
+/// Returns a check that runs every few milliseconds. Fake containers have no start period.
 fn check() -> HealthSpec {
     HealthSpec {
         test: HealthTest::Cmd(vec!["/probe".to_owned()]),
@@ -33,7 +34,7 @@ fn task(number: u128) -> TaskId {
 }
 
 impl Running {
-    /// The newest status of a task that holds.
+    /// Waits for a reported status of a task that satisfies `holds`, and returns the latest one.
     async fn reported(&self, number: u128, what: &str, holds: impl Fn(&TaskStatus) -> bool) -> TaskStatus {
         let looking = async {
             loop {
@@ -44,7 +45,7 @@ impl Running {
                 }
             }
         };
-        tokio::time::timeout(Duration::from_secs(60), looking).await.unwrap_or_else(|_| panic!("it was never reported: {what}"))
+        tokio::time::timeout(Duration::from_secs(60), looking).await.unwrap_or_else(|_| panic!("timed out waiting for a report: {what}"))
     }
 }
 
@@ -61,8 +62,8 @@ async fn a_task_is_running_once_it_is_healthy_and_failed_once_it_is_not() {
     let healthy = worker.reported(1, "running", |status| status.state == TaskState::Running).await;
     assert!(healthy.is_serving() && healthy.health.unwrap().output == "ok");
     let before = runtime.probed(task(1)).0;
-    eventually("it is asked on and on", || runtime.probed(task(1)).0 > before + 3).await;
-    assert_eq!(worker.reports.take(9), [], "what changes nothing is not told");
+    eventually("probing continues", || runtime.probed(task(1)).0 > before + 3).await;
+    assert_eq!(worker.reports.take(9), [], "an unchanged status is not reported");
     runtime.set_probe(task(1), Check::Health, FakeProbe::Fails("refused\n".to_owned()));
     let failed = worker.reported(1, "failed", |status| status.state == TaskState::Failed).await;
     assert_eq!(failed.error.as_deref(), Some("unhealthy: refused"));
@@ -81,7 +82,7 @@ async fn readiness_turns_and_stops_nothing() {
     worker.tell(full([checked(1, DesiredState::Running, |spec| spec.readiness = Some(check()))])).await;
     let cold = worker.reported(1, "running", |status| status.state == TaskState::Running).await;
     assert!(!cold.is_serving());
-    eventually("it is asked", || runtime.probed(task(1)).0 > 4).await;
+    eventually("the container is probed", || runtime.probed(task(1)).0 > 4).await;
     runtime.set_probe(task(1), Check::Readiness, FakeProbe::Passes);
     worker.reported(1, "serving", TaskStatus::is_serving).await;
     runtime.set_probe(task(1), Check::Readiness, FakeProbe::Fails("too busy".to_owned()));
@@ -100,15 +101,15 @@ async fn slow_checks_hold_nobody_up() {
         let forever = HealthSpec { timeout: Some(Duration::from_secs(10_000)), ..check() };
         checked(number, DesiredState::Running, |spec| spec.health = forever)
     };
-    // More than are asked at the same time.
+    // There are more tasks than probes that may run concurrently.
     let mut all: Vec<_> = (0..100).map(slow).collect();
     (0..100).for_each(|number| runtime.set_probe(task(number), Check::Health, FakeProbe::Hangs));
     worker.tell(full(all.clone())).await;
-    eventually("they are asked", || (0..100).map(|number| runtime.probed(task(number)).0).sum::<u32>() >= 32).await;
+    eventually("the containers are probed", || (0..100).map(|number| runtime.probed(task(number)).0).sum::<u32>() >= 32).await;
     all.push(wanted(200, DesiredState::Running));
     worker.tell(full(all.clone())).await;
     worker.reported(200, "running", |status| status.state == TaskState::Running).await;
-    // Nor a stop of their own containers.
+    // Slow probes do not delay stopping their own containers either.
     let stopped = (0..100).map(|number| wanted(number, DesiredState::Shutdown)).chain([wanted(200, DesiredState::Running)]);
     worker.tell(full(stopped)).await;
     eventually("they are stopped", || runtime.running() == [task(200)]).await;
@@ -128,7 +129,7 @@ async fn a_restarted_agent_goes_on_asking() {
     let worker = Running::start(folder.path(), &runtime).await;
     let found = worker.reported(1, "anything", |_| true).await;
     assert!(found.is_serving(), "{found:?}");
-    eventually("it is asked again", || runtime.probed(task(1)).0 > before + 1).await;
+    eventually("probing resumes", || runtime.probed(task(1)).0 > before + 1).await;
     runtime.set_probe(task(1), Check::Health, FakeProbe::Fails("no".to_owned()));
     worker.reported(1, "failed", |status| status.state == TaskState::Failed).await;
     assert_eq!(runtime.starts(task(1)), 1);
