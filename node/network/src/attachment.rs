@@ -1,4 +1,5 @@
-//! What a container was given, as a file for each task: an agent that starts again finds what its containers use.
+//! The network attachments of containers. Each is stored in one file per task, so that a restarted
+//! agent can restore them.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,28 +12,29 @@ use serde::{Deserialize, Serialize};
 
 use crate::NetworkError;
 
-/// What a container was given.
+/// The network resources of one container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attachment {
-    /// File of its network namespace.
+    /// The path of its network namespace file.
     pub netns: PathBuf,
     /// Its address in each of its networks.
     pub addresses: Vec<TaskAddress>,
-    /// Its host-mode ports, with their real numbers.
+    /// Its host-mode ports, with the port numbers that were actually allocated.
     pub ports: Vec<PublishedPort>,
-    /// Who is asked for the names of the world that it asks for; the host's resolvers when there are none.
+    /// The upstream DNS servers for the container's external names. If empty, the host's DNS
+    /// servers are used.
     #[serde(default)]
     pub name_servers: Vec<IpAddr>,
 }
 
-/// An attachment with the number that its link and its namespace are named after.
+/// An attachment and the index from which the names of its interface and namespace are derived.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) index: u32,
     pub(crate) attachment: Attachment,
 }
 
-/// The attachments of a host on disk.
+/// The on-disk store of a host's attachments.
 #[derive(Debug)]
 pub(crate) struct Ledger {
     dir: PathBuf,
@@ -40,18 +42,19 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     pub(crate) fn open(dir: PathBuf) -> Result<Self, NetworkError> {
-        fs::create_dir_all(&dir).map_err(NetworkError::file("making the directory of attachments"))?;
+        fs::create_dir_all(&dir).map_err(NetworkError::file("creating the network attachments directory"))?;
         Ok(Self { dir })
     }
 
-    /// Everything that is recorded; what cannot be read is dropped, its namespace is then unknown and goes.
+    /// Loads all records. An unreadable record is skipped, so its namespace is later removed as an
+    /// orphan.
     pub(crate) fn load(&self) -> Result<BTreeMap<TaskId, Record>, NetworkError> {
-        let entries = fs::read_dir(&self.dir).map_err(NetworkError::file("reading the attachments"))?;
+        let entries = fs::read_dir(&self.dir).map_err(NetworkError::file("reading the network attachments"))?;
         Ok(entries.flatten().filter_map(|entry| load(&entry.path())).collect())
     }
 
     pub(crate) fn save(&self, task: TaskId, record: &Record) -> Result<(), NetworkError> {
-        let step = "saving an attachment";
+        let step = "saving a network attachment";
         let text = serde_json::to_vec(record).map_err(NetworkError::kernel(step))?;
         let (path, fresh) = (self.path(task), self.dir.join(format!(".{task}")));
         let write = || -> std::io::Result<()> {

@@ -1,8 +1,10 @@
-//! Measures the data path of one host with many services, for `cluster bench network`: how long all rules take to load and one change of
-//! them to apply, and what a connect through a service's address or a published port costs beside a direct one.
+//! The data path benchmark of `cluster bench network`, for one host with many services. It measures
+//! how long it takes to load all rules and to apply one change, and compares connections through a
+//! service VIP or a published port with direct ones.
 //!
-//! Everything is in network namespaces and a mount namespace of its own, which end with it, however it ends: nothing of the machine's own
-//! network is touched. It drives `HostNetwork` as the agent and the runtime do. Needs root.
+//! The benchmark runs in its own network and mount namespaces, which disappear however it exits, so
+//! the host's network is never touched. It drives `HostNetwork` in the same way as the agent and
+//! the runtime. It requires root.
 
 mod connects;
 mod services;
@@ -17,52 +19,53 @@ use crate::NetworkError;
 use connects::Times;
 use stage::Stage;
 
-/// Changes of each kind that are made; the median counts.
+/// The number of changes of each kind. The median time is reported.
 const CHANGES: u16 = 10;
 
-/// What is measured.
+/// The parameters of the benchmark.
 #[derive(Debug, Clone, Copy)]
 pub struct Plan {
-    /// Services, each with an address.
+    /// The number of services, each with a VIP.
     pub services: u32,
-    /// Endpoints of each.
+    /// The number of endpoints per service.
     pub endpoints: usize,
-    /// Connects of each kind.
+    /// The number of connections of each kind.
     pub connections: usize,
 }
 
-/// What was measured. Times of one kind are in the order in which they were taken.
+/// The results of the benchmark. Each list of times is in measurement order.
 #[derive(Debug)]
 pub struct Figures {
-    /// Loading all services at once.
+    /// The time to load all services at once.
     pub load: Duration,
-    /// Applying a view in which one endpoint of one service is another.
+    /// The times to apply a view in which one endpoint of one service is replaced.
     pub endpoint: Vec<Duration>,
-    /// Applying a view in which one more port is published.
+    /// The times to apply a view in which one more port is published.
     pub port: Vec<Duration>,
-    /// A TCP connect from a container to another.
+    /// The TCP connect times from one container directly to another.
     pub direct: Vec<Duration>,
-    /// The same through addresses of services, all of them in turn.
+    /// The TCP connect times through the VIPs of all services in turn.
     pub service: Vec<Duration>,
-    /// The same from outside of the host, through a published port.
+    /// The TCP connect times from outside the host through a published port.
     pub published: Vec<Duration>,
-    /// Bytes of the whole document of rules.
+    /// The size of the complete nftables document in bytes.
     pub document: usize,
 }
 
-/// Measures.
+/// Runs the benchmark.
 ///
 /// # Errors
-/// When the machine refuses something; root is needed, and `nft`.
+/// Fails if a kernel operation fails. The benchmark requires root and `nft`.
 pub fn measure(plan: Plan) -> Result<Figures, NetworkError> {
-    let step = "starting the measurement";
-    // A thread of its own: it leaves the machine's namespaces for good, and what it starts is where it is.
+    let step = "starting the benchmark";
+    // The benchmark needs a dedicated thread because it leaves the host's namespaces permanently.
+    // The threads and processes that it starts inherit the new ones.
     let thread = std::thread::Builder::new().name("bench".to_owned()).spawn(move || {
         stage::leave_the_machine()?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(NetworkError::file(step))?;
         runtime.block_on(run(plan))
     });
-    thread.map_err(NetworkError::file(step))?.join().unwrap_or_else(|_| Err(NetworkError::kernel(step)("its thread broke off")))
+    thread.map_err(NetworkError::file(step))?.join().unwrap_or_else(|_| Err(NetworkError::kernel(step)("the benchmark thread panicked")))
 }
 
 async fn run(plan: Plan) -> Result<Figures, NetworkError> {
@@ -100,7 +103,7 @@ async fn apply(stage: &Stage, view: &ViewItems, version: &mut u64) -> Result<Dur
 mod tests {
     use super::*;
 
-    /// Needs root and `nft`. Fails when a connect does not come through.
+    /// Requires root and `nft`. Fails if any connection fails.
     #[test]
     fn a_small_host_is_measured() {
         let figures = measure(Plan { services: 20, endpoints: 3, connections: 16 }).unwrap();

@@ -1,4 +1,5 @@
-//! Forgets connections of containers that are gone: a UDP client that keeps its port would else be led to them for ever.
+//! Deletes the conntrack entries of containers that no longer exist. Otherwise a UDP client that
+//! reuses its source port would be forwarded to such a container forever.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -15,10 +16,10 @@ const ENTRIES: u16 = 1;
 const TUPLE_ORIG: u16 = 1;
 const TUPLE_REPLY: u16 = 2;
 const PROTOCOL_INFO: u16 = 4;
-/// Within it, of TCP, and within that.
+/// `CTA_PROTOINFO_TCP`, and `CTA_PROTOINFO_TCP_STATE` nested in it.
 const TCP_INFO: u16 = 1;
 const TCP_STATE: u16 = 1;
-/// `TIME_WAIT` and `CLOSE`: the states of TCP connections that have ended.
+/// `TIME_WAIT` and `CLOSE`, the states of closed TCP connections.
 const ENDED: [u8; 2] = [7, 8];
 const ID: u16 = 12;
 const ZONE: u16 = 18;
@@ -28,24 +29,25 @@ const TUPLE_PROTO: u16 = 2;
 const IP_SRC: u16 = 1;
 const IP_DST: u16 = 2;
 const PROTO_NUM: u16 = 1;
-/// The bit of a filter that compares the source address.
+/// The filter flag that matches on the source address.
 const FILTER_SOURCE: u32 = 1;
 const UDP: u8 = 17;
-/// Reading so many connections costs about as much as one look of the kernel's own through its whole table.
+/// Reading this many entries costs about as much as one scan of the whole table in the kernel.
 const ONE_LOOK: usize = 10_000;
-/// How many entries one call forgets at most; what is left ends by its own timeout.
+/// The maximum number of entries that one call deletes. The rest expire on their own.
 const MOST: usize = 20_000;
 
-/// Which connections of an address are forgotten.
+/// Selects which conntrack entries of an address are deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Which {
-    /// All that begin or end there, but those that have ended.
+    /// All connections from or to the address, except closed ones.
     Ongoing,
-    /// UDP flows that were led there from another address: of a service, or a published port.
+    /// UDP flows that were translated to the address from a service VIP or a published port.
     LedByUdp,
 }
 
-/// Forgets connections of addresses. Says how many. Blocks: reads the kernel's table of connections.
+/// Deletes the conntrack entries of `addresses` and returns their number. Blocks while it reads the
+/// conntrack table.
 pub(crate) fn flush(netfilter: &Netfilter, addresses: &BTreeSet<Ipv4Addr>, which: Which) -> Result<usize, NetworkError> {
     let mut entries = Vec::new();
     let mut take = |body: &[u8]| {
@@ -53,7 +55,7 @@ pub(crate) fn flush(netfilter: &Netfilter, addresses: &BTreeSet<Ipv4Addr>, which
             entries.extend(Connection::read(body).filter(|found| found.is_meant(addresses, which)).map(|found| found.name));
         }
     };
-    // Who is led there answers from there.
+    // The target of DNAT is the source of the reply tuple.
     let sides: &[u16] = if which == Which::LedByUdp { &[TUPLE_REPLY] } else { &[TUPLE_ORIG, TUPLE_REPLY] };
     let looks: Vec<Vec<u8>> = addresses.iter().flat_map(|address| sides.iter().map(|side| filter(*address, *side))).collect();
     let is_cheaper = read_cheaper(netfilter, looks.len())?;
@@ -61,12 +63,12 @@ pub(crate) fn flush(netfilter: &Netfilter, addresses: &BTreeSet<Ipv4Addr>, which
     if !looked {
         netfilter.exchange(GET, REQUEST | DUMP, &[], &mut take)?;
     }
-    // One that ended by itself meanwhile is no failure.
+    // An entry that has expired in the meantime is not an error.
     Ok(entries.iter().filter(|name| netfilter.exchange(DELETE, REQUEST | ACK, name, |_| {}).is_ok()).count())
 }
 
-/// Whether reading the whole table once is cheaper than some looks for single addresses: each look walks over the whole table too, and takes
-/// some ten milliseconds of a processor for 262,144 empty buckets.
+/// Returns whether one full dump of the table is cheaper than `looks` filtered dumps. Each filtered
+/// dump also scans the whole table, which takes about 10 ms of CPU time for 262,144 empty buckets.
 fn read_cheaper(netfilter: &Netfilter, looks: usize) -> Result<bool, NetworkError> {
     if looks < 2 {
         return Ok(false);
@@ -77,26 +79,28 @@ fn read_cheaper(netfilter: &Netfilter, looks: usize) -> Result<bool, NetworkErro
     Ok(entries <= (looks - 1).saturating_mul(ONE_LOOK))
 }
 
-/// A dump's wish for the connections whose source, as first sent or in answers, is an address.
+/// Builds a dump filter for entries whose original or reply tuple, as selected by `side`, has this
+/// source address.
 fn filter(address: Ipv4Addr, side: u16) -> Vec<u8> {
     let flags = attribute(side, &FILTER_SOURCE.to_ne_bytes());
     let tuple = nested(side, &[nested(TUPLE_IP, &[attribute(IP_SRC, &address.octets())])]);
     [nested(FILTER, &[flags]), tuple].concat()
 }
 
-/// What is read of a connection.
+/// The parsed fields of a conntrack entry.
 #[derive(Debug, PartialEq, Eq)]
 struct Connection {
     source: Ipv4Addr,
     destination: Ipv4Addr,
-    /// Who answers.
+    /// The source address of the reply tuple.
     answers: Ipv4Addr,
     protocol: u8,
-    /// Whether it is one of TCP that has ended. Such an entry is left to its timeout. The same client may open a connection anew from the same
-    /// port at any time: the kernel then puts a new entry in the place of the old one, often with the same id, since it has the same address
-    /// in memory. To delete the old one, looked up a moment ago, would delete that.
+    /// Whether this is a closed TCP connection. Such an entry is left to expire, because the client
+    /// may reconnect from the same port at any time. The kernel then replaces the entry with one
+    /// that often has the same ID, because it reuses the memory address, so deleting the old entry
+    /// could delete the new one.
     has_ended: bool,
-    /// The attributes that name it.
+    /// The attributes that identify the entry in a delete request.
     name: Vec<u8>,
 }
 
@@ -126,7 +130,7 @@ impl Connection {
 mod tests {
     use super::*;
 
-    /// As the kernel tells of a connection that was led to a container.
+    /// Builds the kernel's message for a connection that was translated to a container.
     fn told(state: Option<u8>) -> Vec<u8> {
         let tuple = |kind, from: [u8; 4], to: [u8; 4], protocol| {
             let address = nested(TUPLE_IP, &[attribute(IP_SRC, &from), attribute(IP_DST, &to)]);

@@ -1,4 +1,4 @@
-//! The commands that install a missing requirement on this host's Linux distribution.
+//! Suggests the commands that install a missing requirement on this host's Linux distribution.
 
 /// How to install each requirement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,7 +13,7 @@ const UNKNOWN: Fixes = Fixes {
     kernel: "install the distribution's standard kernel with all its modules, and reboot",
 };
 
-/// The fixes for this host.
+/// Returns the installation commands for this host.
 pub(crate) fn fixes() -> Fixes {
     let os_release = ["/etc/os-release", "/usr/lib/os-release"].into_iter().find_map(|path| std::fs::read_to_string(path).ok());
     fixes_for(&os_release.unwrap_or_default())

@@ -1,5 +1,5 @@
-//! Asks other hosts' kernels for a sign of life at their own addresses in the overlay (ICMP echo): no daemon has to run there, and it goes
-//! the way that containers' packets go.
+//! Sends ICMP echo requests to the overlay addresses of other hosts. Their kernels reply even if no
+//! daemon is running, and the packets take the same path as container traffic.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -10,20 +10,22 @@ use rustix::io::Errno;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketType, ipproto, recv, sendto, socket};
 
-/// How long answers are waited for.
+/// How long to wait for replies.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// How long a look for one takes at most.
+/// The timeout of a single receive call.
 const LOOK: Duration = Duration::from_millis(100);
 /// The size of the IP and ICMP headers.
 const HEADERS: u16 = 28;
 
-/// Those of the hosts that answer. Blocks until all have, or a second is over.
+/// Returns the hosts that reply to an echo request. Blocks until all have replied or one second has
+/// passed.
 pub(crate) fn answering(hosts: &BTreeSet<Ipv4Addr>) -> io::Result<BTreeSet<Ipv4Addr>> {
     let requests = hosts.iter().map(|host| (*host, HEADERS)).collect();
     Ok(replies(&requests, PATIENCE)?.into_iter().map(|(host, _)| host).collect())
 }
 
-/// Sends an echo request for each pair of a host and a packet size, and returns the pairs that get a reply within `timeout`.
+/// Sends an echo request for each pair of a host and a packet size, and returns the pairs that get
+/// a reply within `timeout`.
 pub(crate) fn replies(requests: &BTreeSet<(Ipv4Addr, u16)>, timeout: Duration) -> io::Result<BTreeSet<(Ipv4Addr, u16)>> {
     let socket = socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::ICMP))?;
     set_socket_timeout(&socket, Timeout::Recv, Some(LOOK))?;
@@ -31,7 +33,7 @@ pub(crate) fn replies(requests: &BTreeSet<(Ipv4Addr, u16)>, timeout: Duration) -
     for (host, size) in requests {
         // Zeros do not change the checksum.
         let packet = [request(id).as_slice(), &vec![0; usize::from(size.saturating_sub(HEADERS))]].concat();
-        // A host that cannot be sent to does not answer.
+        // A failed send is treated as a missing reply.
         let _ = sendto(&socket, &packet, SendFlags::empty(), &SocketAddrV4::new(*host, 0));
     }
     let (mut answered, start, mut buffer) = (BTreeSet::new(), Instant::now(), [0; 128]);
@@ -48,7 +50,8 @@ pub(crate) fn replies(requests: &BTreeSet<(Ipv4Addr, u16)>, timeout: Duration) -
     Ok(answered)
 }
 
-/// An echo request. Its check sum makes the sum of all its words one of ones.
+/// Builds an echo request. The checksum makes the ones' complement sum of its 16-bit words all
+/// ones.
 fn request(id: [u8; 2]) -> [u8; 8] {
     let sum = 0x0800 + u32::from(u16::from_be_bytes(id));
     let check = u16::try_from((sum & 0xffff) + (sum >> 16)).unwrap_or_default();
@@ -56,7 +59,7 @@ fn request(id: [u8; 2]) -> [u8; 8] {
     [8, 0, high, low, id[0], id[1], 0, 0]
 }
 
-/// Who sent an answer to the request with that id, if the packet is one.
+/// Returns the sender of the packet if it is an echo reply with this ID.
 fn answer(packet: &[u8], id: [u8; 2]) -> Option<Ipv4Addr> {
     let header = usize::from(packet.first()? & 0x0f) * 4;
     let is_answer = packet.get(header) == Some(&0) && packet.get(header + 4..header + 6) == Some(id.as_slice());

@@ -1,71 +1,72 @@
-//! Why the kernel could not be told. The texts reach users in `service ps`.
+//! Errors from configuring the host's network. Users see these messages in `service ps`.
 
 use std::net::Ipv4Addr;
 
 use cluster_types::{NetworkId, Protocol, TaskId};
 
-/// Why a container has no network.
+/// An error setting up the network of a container or of the host.
 #[derive(Debug, thiserror::Error)]
 pub enum NetworkError {
-    /// The port is taken on this host.
+    /// The port is in use on this host.
     #[error(
-        "host port {port}/{word} is taken on this host by another program or container, or was until a minute ago",
+        "host port {port}/{word} is in use by another program or container, or was in use within the last minute",
         word = protocol.word()
     )]
     PortTaken {
-        /// The port.
+        /// The port number.
         port: u16,
-        /// Its protocol.
+        /// The port's protocol.
         protocol: Protocol,
     },
-    /// No port of the automatic range is free.
-    #[error("no port from 30000 to 32767 is free on this host")]
+    /// No port in the automatic range is free.
+    #[error("no free port between 30000 and 32767 on this host")]
     NoPort,
-    /// A port is to be open at an address of another host.
-    #[error("this host has no address {address}, where port {port} of the container is to be open: choose its node with a constraint")]
+    /// A port is published on an address that this host does not have.
+    #[error("cannot publish container port {port} on {address}: this host does not have \
+     that address; use a placement constraint to choose the node")]
     NoAddress {
-        /// The address.
+        /// The requested host address.
         address: Ipv4Addr,
         /// The container's port.
         port: u16,
     },
-    /// Another task on this host still has the address.
-    #[error("address {address} is still in use on this host by task {task}, which did not end in time", task = task.short())]
+    /// Another task on this host is still using the address.
+    #[error("address {address} is still in use on this host by task {task}, which did not stop in time", task = task.short())]
     AddressTaken {
         /// The address.
         address: Ipv4Addr,
-        /// Who has it.
+        /// The task that is using the address.
         task: TaskId,
     },
-    /// The managers did not tell of a network in time.
-    #[error("network {network} is not known on this host: its managers did not tell of it in time", network = .0.short())]
+    /// The network did not appear in the network view in time.
+    #[error("timed out waiting for the managers to send network {network} to this host", network = .0.short())]
     UnknownNetwork(NetworkId),
-    /// The network of this host was taken down.
-    #[error("the container network of this host is closed")]
+    /// The host's container network has been shut down.
+    #[error("the container network of this host has been shut down")]
     Closed,
-    /// A container was started without a network of ours.
-    #[error("the container was started in no network: restart it")]
+    /// The container was started without a network attachment.
+    #[error("the container was started without a network; restart it")]
     NotAttached,
-    /// A step with the kernel failed.
+    /// A kernel operation failed.
     #[error("{step}: {reason}")]
     Kernel {
-        /// What was tried.
+        /// The operation that failed.
         step: &'static str,
-        /// What the kernel said.
+        /// The kernel's error message.
         reason: String,
     },
     /// Files under the data directory could not be read or written.
     #[error("{step}: {source}")]
     File {
-        /// What was tried.
+        /// The operation that failed.
         step: &'static str,
-        /// Why it failed.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// `nft` refused the rules.
-    #[error("nft refused the rules: {0}")]
+    /// `nft` rejected the rules.
+    #[error("nft rejected the rules: {0}")]
     Rules(String),
-    /// The program of another firewall failed.
+    /// A command of another firewall failed.
     #[error("`{command}` failed: {reason}")]
     Firewall {
         /// The command line.
@@ -76,12 +77,12 @@ pub enum NetworkError {
 }
 
 impl NetworkError {
-    /// Puts the step in front of what the kernel said.
+    /// Returns a function that wraps a kernel error with the operation that failed.
     pub(crate) fn kernel<E: std::fmt::Display>(step: &'static str) -> impl FnOnce(E) -> Self {
         move |reason| Self::Kernel { step, reason: reason.to_string() }
     }
 
-    /// Puts the step in front of an error of the file system.
+    /// Returns a function that wraps an I/O error with the operation that failed.
     pub(crate) fn file(step: &'static str) -> impl FnOnce(std::io::Error) -> Self {
         move |source| Self::File { step, source }
     }

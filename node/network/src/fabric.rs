@@ -1,5 +1,6 @@
-//! What a host's kernel is told beside the rules, as plain data: the VXLAN device, and sets of tunnels, neighbours, routes and policy
-//! rules; and the difference of two such sets. Pure. `kernel` reads it from the kernel and carries differences out.
+//! A pure model of the host's kernel network state apart from nftables: the VXLAN device, FDB
+//! entries (tunnels), neighbors, routes and policy rules, and the difference between two such
+//! states. The `kernel` module reads the state from the kernel and applies differences.
 
 pub mod desired;
 pub mod difference;
@@ -15,83 +16,86 @@ use crate::places::Mac;
 pub use desired::{Underlay, desired};
 pub use difference::{Operation, difference};
 
-/// What the kernel has, or should have, of ours.
+/// The actual or desired kernel state that this crate manages.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Fabric {
-    /// The VXLAN device. None without a number or an underlay address.
+    /// The VXLAN device, or `None` if the node has no number or no underlay address.
     pub device: Option<Device>,
-    /// The rest.
+    /// The FDB entries, neighbors, routes and policy rules.
     pub entries: BTreeSet<Entry>,
 }
 
 /// The VXLAN device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Device {
-    /// Its hardware address, by which peers know it.
+    /// The MAC address by which peers address the device.
     pub mac: Mac,
-    /// The address that its packets come from.
+    /// The source address of encapsulated packets.
     pub local: Ipv4Addr,
     /// The UDP port.
     pub port: u16,
-    /// The largest packet.
+    /// The MTU.
     pub mtu: u32,
-    /// The node's own address in the overlay. None only when somebody took it away.
+    /// The node's own overlay address. It is `None` only if it was removed externally.
     pub address: Option<Ipv4Addr>,
 }
 
-/// One thing in one of the kernel's tables. Ordered as they are made.
+/// An entry in one of the kernel's tables. The variants are in creation order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Entry {
-    /// Packets for a hardware address go to a host.
+    /// An FDB entry that sends frames for a MAC address to a host.
     Tunnel {
-        /// Of the peer's VXLAN device.
+        /// The MAC address of the peer's VXLAN device.
         mac: Mac,
-        /// The host.
+        /// The peer's underlay address.
         underlay: Ipv4Addr,
     },
-    /// A peer's own overlay address has a hardware address.
+    /// A neighbor entry that maps a peer's overlay address to its MAC address.
     Neighbour {
-        /// The peer's own address.
+        /// The peer's overlay address.
         address: Ipv4Addr,
-        /// Of its VXLAN device.
+        /// The MAC address of the peer's VXLAN device.
         mac: Mac,
     },
     /// A route.
     Route {
-        /// The table's number.
+        /// The routing table ID.
         table: u32,
-        /// Where to.
+        /// The destination prefix.
         destination: Subnet,
-        /// How.
+        /// The next hop.
         target: Target,
     },
     /// A policy rule.
     Policy(Policy),
 }
 
-/// How a destination is reached.
+/// The next hop of a route.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Target {
-    /// Over the VXLAN device, through the peer with that own address; none when the destination is the peer itself.
+    /// The VXLAN device, via the peer with this overlay address. `None` means that the destination
+    /// is the peer itself.
     Overlay(Option<Ipv4Addr>),
-    /// Over the link of that name to a container.
+    /// The veth interface with this name, which leads to a container.
     Container(String),
-    /// It is this host.
+    /// This host, as a local route.
     Host,
-    /// Not at all, and the sender is told.
+    /// An unreachable route, which returns an ICMP error to the sender.
     Unreachable,
 }
 
-/// A policy rule. In the order in which they are made: a jump needs its end.
+/// A routing policy rule. The variants are in creation order, because a goto rule needs its target
+/// to exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Policy {
-    /// The end of the rules: does nothing.
+    /// A no-op rule that is the target of `Skip`.
     End,
-    /// Packets without a node's mark jump to the end.
+    /// Packets without a node mark jump to `End`.
     Skip,
-    /// Packets of containers with a node's mark go back to that node.
+    /// Container packets with a node's mark are routed back to that node.
     Return {
-        /// Addresses of containers. Without it, packets of the overlay itself (which carry the mark too) would go in circles.
+        /// The container address range. Without this match, the encapsulated VXLAN packets, which
+        /// carry the same mark, would loop.
         from: Subnet,
         /// The node's number.
         number: u16,

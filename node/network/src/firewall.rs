@@ -1,11 +1,15 @@
-//! Lets the traffic of containers through the host's other firewalls, and tells the operator how to open the cluster's ports in them.
+//! Allows container traffic through the host's other firewalls, and generates the commands that
+//! open the cluster's ports in them.
 //!
-//! A packet must be accepted by every chain at a hook, so an `accept` in the cluster's own table does not override a `drop` of ufw,
-//! firewalld or Docker. Where another firewall drops by default, the daemon adds rules for its own interfaces just before that default.
-//! The operator's specific rules still apply, and the cluster's own table still decides which container may reach which.
+//! A packet must be accepted by every chain at a hook, so an `accept` in the cluster's own table
+//! does not override a `drop` in ufw, firewalld or Docker. Where another firewall drops by default,
+//! the daemon adds rules for its own interfaces just before that default. The operator's specific
+//! rules still apply, and the cluster's own table still decides which containers can reach each
+//! other.
 //!
-//! `ruleset` and `allowance` are pure. `iptables`, `nftables` and `firewalld` each change a firewall through its own interface, so that
-//! it can still read its rules afterwards. `host_network::firewall` decides when to look.
+//! `ruleset` and `allowance` are pure. `iptables`, `nftables` and `firewalld` each change a
+//! firewall through its own interface, so that it can still read its rules afterwards.
+//! `host_network::firewall` decides when to synchronize.
 
 mod allowance;
 mod firewalld;
@@ -35,11 +39,12 @@ pub struct PortCommands {
     pub persistent: bool,
 }
 
-/// Detects the active firewalls of this host and returns the commands that open `ports` in each. The result is empty if no firewall
-/// rejects incoming connections by default. It does not tell whether the ports are open already. Nothing is changed.
+/// Detects the active firewalls of this host and returns the commands that open `ports` in each.
+/// The result is empty if no firewall rejects incoming connections by default. This function
+/// changes nothing and does not check whether the ports are already open.
 ///
 /// # Errors
-/// When the rules cannot be listed, for example without root privileges.
+/// Fails if the rules cannot be listed, for example without root privileges.
 pub async fn port_commands(ports: &[(u16, Protocol)]) -> Result<Vec<PortCommands>, NetworkError> {
     Ok(Snapshot::read().await?.port_commands(ports))
 }
@@ -90,7 +95,8 @@ fn ufw_commands(ports: &[(u16, Protocol)]) -> PortCommands {
 pub(crate) struct Firewalls {
     tag: String,
     firewalld: Firewalld,
-    /// The legacy iptables rules at the last synchronization. The kernel does not announce their changes.
+    /// The legacy iptables rules at the last synchronization. The kernel does not announce their
+    /// changes.
     legacy: Option<Table>,
 }
 
@@ -117,12 +123,13 @@ impl Firewalls {
         Self { tag: tag.to_owned(), firewalld: Firewalld::new(tag), legacy: None }
     }
 
-    /// Whether the legacy iptables rules differ from those of the last synchronization.
+    /// Returns whether the legacy iptables rules have changed since the last synchronization.
     pub(crate) async fn has_legacy_changed(&self) -> bool {
         Backend::Legacy.read().await.is_ok_and(|table| table != self.legacy)
     }
 
-    /// Adds the rules where they are needed, or removes them all. A failure in one firewall does not affect the others.
+    /// Adds the rules where they are needed, or removes them all. A failure in one firewall does
+    /// not affect the others.
     pub(crate) async fn sync(&mut self, is_wanted: bool) -> Synced {
         let snapshot = match Snapshot::read().await {
             Ok(snapshot) => snapshot,
@@ -131,7 +138,8 @@ impl Firewalls {
         let interfaces = Interfaces::new(&self.tag, snapshot.docker_bridges());
         let mut synced = Synced::default();
         for (backend, table) in &snapshot.iptables {
-            // Our policy in firewalld allows every destination, so Docker's containers must be protected here.
+            // Our policy in firewalld allows every destination, so Docker's containers must be
+            // protected here.
             let guards_docker = snapshot.firewalld.is_some() && !table.docker_bridges.is_empty();
             synced.note(backend.sync(table, &interfaces, is_wanted, guards_docker).await);
         }
@@ -144,8 +152,9 @@ impl Firewalls {
     }
 }
 
-/// Sets the policy of iptables' `FORWARD` chain to `DROP` if Docker has rules there. Docker does the same when it enables forwarding
-/// itself, so this gives the host the state that it would have had without the cluster.
+/// Sets the policy of iptables' `FORWARD` chain to `DROP` if Docker has rules there. Docker does
+/// the same when it enables forwarding itself, so this gives the host the state that it would have
+/// had without the cluster.
 pub(crate) async fn hand_forwarding_to_docker() -> Result<(), NetworkError> {
     for (backend, _) in Snapshot::read().await?.iptables.iter().filter(|(_, table)| !table.docker_bridges.is_empty()) {
         backend.drop_forwarded_by_default().await?;

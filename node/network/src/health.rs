@@ -1,15 +1,16 @@
 //! Checks the data path of a node with real packets.
 //!
-//! The packets come from two network namespaces without processes (`sandbox`). One is connected like a container, and the other like a
-//! client outside of the host, so they pass the same routes, address translation and firewalls as real traffic. They go only to this
-//! host, its default gateway and the other nodes. `probes` sends them, `verdict` judges the results, and `host_network::health` runs the
-//! checks regularly.
+//! The packets come from two network namespaces without processes (`sandbox`). One is connected
+//! like a container and the other like an external client, so they pass the same routes, address
+//! translation and firewalls as real traffic. They are sent only to this host, its default gateway
+//! and the other nodes. `probes` sends them, `verdict` evaluates the results, and
+//! `host_network::health` runs the checks periodically.
 
 pub(crate) mod probes;
 pub(crate) mod sandbox;
 pub(crate) mod verdict;
 
-/// How a check ended.
+/// The outcome of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     /// The path works.
@@ -25,18 +26,19 @@ pub enum Outcome {
 /// The result of one check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Check {
-    /// What was checked, such as `overlay`.
+    /// The name of the check, such as `overlay`.
     pub name: &'static str,
-    /// How it ended.
+    /// The outcome of the check.
     pub outcome: Outcome,
-    /// What was found. The text of a failure is the same in each round, because each change of it is written to the cluster's log.
+    /// A description of the result. The text of a failure must be the same in each round, because
+    /// each change is written to the cluster's log.
     pub detail: String,
     /// Commands or instructions for the operator.
     pub fixes: Vec<String>,
 }
 
 impl Check {
-    /// A result without fixes.
+    /// Creates a result without fixes.
     #[must_use]
     pub fn new(name: &'static str, outcome: Outcome, detail: impl Into<String>) -> Self {
         Self { name, outcome, detail: detail.into(), fixes: Vec::new() }

@@ -1,9 +1,12 @@
-//! The network of one host's containers: gives each an attachment and takes it back, and makes the kernel carry out the network view. One
-//! for each daemon; everything it makes is named after the daemon's tag or lies under its directory, so that several daemons on one
-//! machine do not meet.
+//! The container network of one host. It attaches and detaches containers and applies the network
+//! view to the kernel.
 //!
-//! The runtime attaches and detaches; the agent applies views and reads the report; the resolver asks who asks. `settle` brings the kernel
-//! where the view wants it, `audit` looks every two seconds whether it still is there.
+//! There is one instance per daemon. Everything that it creates is named after the daemon's tag or
+//! stored in its directory, so several daemons can share a host.
+//!
+//! The runtime attaches and detaches containers, the agent applies views and reads the status
+//! report, and the DNS server looks up its clients. `reconcile` makes the kernel match the view,
+//! and `drift_check` verifies every two seconds that it still does.
 
 mod attach;
 mod audit;
@@ -47,27 +50,27 @@ use firewall::FirewallState;
 use health::Checker;
 use pool::Prepared;
 
-/// How a host's network is set up.
+/// The configuration of a host's network.
 #[derive(Debug, Clone)]
 pub struct NetworkConfig {
-    /// Up to 7 letters and digits that name this daemon on the machine.
+    /// Up to 7 letters and digits that identify this daemon on the host.
     pub tag: String,
-    /// Where its files are.
+    /// The directory for the network's state.
     pub dir: PathBuf,
 }
 
-/// Who asks the resolver.
+/// A container as a client of the cluster's DNS server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Asker {
     /// The task.
     pub task: TaskId,
-    /// The networks that it is in.
+    /// The networks that the container is attached to.
     pub networks: Vec<NetworkId>,
-    /// Who is asked for names of the world; the host's resolvers when there are none.
+    /// The upstream DNS servers for external names. If empty, the host's DNS servers are used.
     pub name_servers: Vec<IpAddr>,
 }
 
-/// The network of one host's containers. Clones share it.
+/// The container network of one host. Clones share the same state.
 #[derive(Clone)]
 pub struct HostNetwork {
     shared: Arc<Shared>,
@@ -82,9 +85,10 @@ struct Shared {
     /// The host's own network namespace.
     host: File,
     handle: rtnetlink::Handle,
-    /// For the links of containers.
+    /// The netlink socket for the containers' veth interfaces.
     links: RouteSocket,
-    /// For the rules. Locked for a whole transaction, which goes on when its caller gives up: the next one must not overtake it.
+    /// The netlink socket for nftables. It stays locked for a whole transaction, which continues
+    /// even if its caller is cancelled, so that the next transaction cannot overtake it.
     rules: Arc<Mutex<Netfilter>>,
     /// The number of transactions on our own table. It changes only while `rules` is locked.
     transactions: AtomicU32,
@@ -93,44 +97,47 @@ struct Shared {
     /// Locked for a whole round of checks, and before `state`.
     checker: Mutex<Checker>,
     upstreams: Upstreams,
-    /// For the table of connections: may take a while.
+    /// The netlink socket for conntrack operations, which can be slow.
     connections: Arc<Netfilter>,
     underlay: StdMutex<Option<Ipv4Addr>>,
-    /// What was told last, without hosts that this one leaves out.
+    /// The effective view: the latest view from the managers plus the local networks, without the
+    /// endpoints of unreachable peers.
     view: watch::Sender<Arc<ViewItems>>,
-    /// Whether no manager tells which hosts are lost.
+    /// Whether the node is disconnected from the managers, which normally report lost nodes.
     is_alone: AtomicBool,
     askers: RwLock<BTreeMap<Ipv4Addr, Asker>>,
-    /// Addresses whose task has none any more, and whose connections are not forgotten yet.
+    /// The addresses of detached tasks whose conntrack entries have not been deleted yet.
     leaving: StdMutex<BTreeMap<Ipv4Addr, TaskId>>,
-    /// Held while they are.
+    /// Held while those conntrack entries are being deleted.
     forgetting: Mutex<()>,
-    /// Told when a task waits for an address.
+    /// Notified when a task is waiting for an address to be released.
     wanted_back: Notify,
     report: watch::Sender<NodeNetwork>,
-    /// Told when an address came free or a network became known.
+    /// Notified when an address is released or a new view is applied.
     moved: Notify,
     state: Mutex<State>,
 }
 
-/// Items, and endpoints, of a view that is saved with each change. To write thousands takes longer than to apply one: that is the audit's.
+/// The maximum number of items, and of endpoints, in a view that is saved on every change. Saving a
+/// larger view takes longer than applying a change, so the drift check saves it instead.
 const SMALL_VIEW: usize = 500;
 
-/// What is given, what waits, and what the kernel was told. Its lock is held over the kernel's steps: they are short, and two containers
-/// must not get one link.
+/// The attachments, the prepared namespaces and the state last written to the kernel. The lock is
+/// held during kernel operations, because they are short and two containers must not get the same
+/// interface.
 #[derive(Default)]
 struct State {
-    /// The view as the managers told it.
+    /// The view as received from the managers.
     told: Arc<ViewItems>,
-    /// The networks and names that this host has for itself.
+    /// The host-local networks and their DNS names.
     local: ViewItems,
-    /// Its version, while it is not on disk.
+    /// The version of `told`, if it has not been saved yet.
     unsaved: Option<Version>,
     silence: Silence,
     attached: BTreeMap<TaskId, Record>,
     held: BTreeMap<TaskId, Vec<HeldPort>>,
     prepared: Vec<Prepared>,
-    /// How often more were asked for. Only the last wish counts.
+    /// The number of requests to refill the namespace pool. Only the latest request is carried out.
     refills: u64,
     used: BTreeSet<u32>,
     last: u32,
@@ -143,19 +150,20 @@ struct State {
     rules: Draft,
     guard: Guard,
     fabric: Fabric,
-    /// Whether `fabric` is what the kernel was told last.
+    /// Whether `fabric` matches what was last written to the kernel.
     known: bool,
-    /// Whether the kernel is where the view wants it.
+    /// Whether the kernel matches the view.
     settled: bool,
     closed: bool,
 }
 
 impl HostNetwork {
-    /// Applies a whole view: the kernel is where it wants it when this returns, and all rules change at one instant. Cheap when nothing
-    /// changed.
+    /// Applies a complete view. When this returns, the kernel matches the view. All rules change
+    /// atomically. The call is cheap if nothing changed.
     ///
     /// # Errors
-    /// When the kernel refuses something; the rest is done, and the audit tries again.
+    /// Fails if a kernel operation fails. The remaining operations are still applied, and the drift
+    /// check retries.
     pub async fn apply(&self, items: &Arc<ViewItems>, version: Version) -> Result<(), NetworkError> {
         let mut state = self.shared.state.lock().await;
         if state.closed {
@@ -182,45 +190,46 @@ impl HostNetwork {
         result
     }
 
-    /// Says where the other hosts' packets come to. The daemon calls it before it applies views.
+    /// Sets the address at which other hosts reach this one. The daemon calls this before applying
+    /// views.
     pub fn set_underlay(&self, address: Ipv4Addr) {
         *self.shared.underlay.lock().unwrap_or_else(PoisonError::into_inner) = Some(address);
     }
 
-    /// What the node says of its data path.
+    /// Returns a receiver for the status of the data path.
     #[must_use]
     pub fn report(&self) -> watch::Receiver<NodeNetwork> {
         self.shared.report.subscribe()
     }
 
-    /// Which task has an address, and in which networks it is.
+    /// Returns the task that has an address, with its networks and upstream DNS servers.
     #[must_use]
     pub fn asker(&self, address: Ipv4Addr) -> Option<Asker> {
         self.shared.askers.read().unwrap_or_else(PoisonError::into_inner).get(&address).cloned()
     }
 
-    /// An address under which its containers reach this host; none while it has no network.
+    /// Returns an address at which containers can reach this host, or `None` if it has no network.
     #[must_use]
     pub fn host_address(&self) -> Option<Ipv4Addr> {
         let view = self.view();
         let own = crate::rules::desired::own(&view)?;
-        // No link has the number that a host gives itself.
+        // Outside a cluster, the node address is not assigned to any interface.
         if local::is_alone(&view) { Some(RESOLVER) } else { own.pool.node_address(own.number) }
     }
 
-    /// The view that is applied, without hosts that this one leaves out.
+    /// Returns the effective view, which excludes the endpoints of unreachable peers.
     #[must_use]
     pub fn view(&self) -> Arc<ViewItems> {
         Arc::clone(&self.shared.view.borrow())
     }
 
-    /// The same, and each later one.
+    /// Returns a receiver for the effective view.
     #[must_use]
     pub fn views(&self) -> watch::Receiver<Arc<ViewItems>> {
         self.shared.view.subscribe()
     }
 
-    /// Removes everything: no interface, rule, route or namespace of this daemon stays.
+    /// Removes all interfaces, rules, routes and namespaces of this daemon.
     pub async fn close(&self) {
         let mut state = self.shared.state.lock().await;
         state.closed = true;
@@ -240,10 +249,10 @@ impl HostNetwork {
         self.shared.saved_local.forget();
         let empty = Ruleset { table: self.shared.places.table.clone(), ..Ruleset::default() };
         if let Err(error) = nft::apply(&empty.document()).await {
-            tracing::warn!(%error, "the rules could not be removed");
+            tracing::warn!(%error, "failed to remove the nftables rules");
         }
         if let Err(error) = self.tear_down().await {
-            tracing::warn!(%error, "the overlay could not be removed");
+            tracing::warn!(%error, "failed to remove the overlay network");
         }
         state.forwarding.give_back().await;
         drop(state);
@@ -251,7 +260,7 @@ impl HostNetwork {
         self.remove_sandboxes(&mut *self.shared.checker.lock().await).await;
     }
 
-    /// Takes away what the kernel has of ours beside rules and containers.
+    /// Removes the managed kernel state other than rules and containers.
     async fn tear_down(&self) -> Result<(), NetworkError> {
         let (handle, places) = (&self.shared.handle, &self.shared.places);
         let seen = kernel::see(handle, places).await?;
@@ -267,16 +276,16 @@ impl HostNetwork {
         self.shared.underlay()
     }
 
-    /// Forgets connections without keeping a thread of the caller's; a failure is only logged.
+    /// Deletes conntrack entries on a blocking thread. A failure is only logged.
     async fn forget_connections(&self, addresses: BTreeSet<Ipv4Addr>, which: Which) {
         if addresses.is_empty() {
             return;
         }
         let connections = Arc::clone(&self.shared.connections);
         match tokio::task::spawn_blocking(move || conntrack::flush(&connections, &addresses, which)).await {
-            Ok(Ok(count)) => tracing::debug!(count, "connections of ended containers were forgotten"),
-            Ok(Err(error)) => tracing::debug!(%error, "connections of ended containers could not be forgotten"),
-            Err(error) => tracing::debug!(%error, "connections of ended containers could not be forgotten"),
+            Ok(Ok(count)) => tracing::debug!(count, "deleted conntrack entries of stopped containers"),
+            Ok(Err(error)) => tracing::debug!(%error, "failed to delete conntrack entries of stopped containers"),
+            Err(error) => tracing::debug!(%error, "failed to delete conntrack entries of stopped containers"),
         }
     }
 }
@@ -286,25 +295,25 @@ impl Shared {
         *self.underlay.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Puts the view on disk, if it is not there.
+    /// Saves the view if it has unsaved changes.
     fn save(&self, state: &mut State) {
         let Some(version) = state.unsaved.take() else { return };
         if let Err(error) = self.saved.save(version, self.underlay(), &state.told) {
-            // Traffic is not held up by a full disk.
-            tracing::warn!(%error, "the network view is not on disk");
+            // A full disk must not block traffic.
+            tracing::warn!(%error, "failed to save the network view");
         }
     }
 }
 
 impl Drop for Shared {
-    /// A daemon that ends in order begins again with the view that it had.
+    /// Saves the view, so that a daemon that shuts down cleanly restarts with it.
     fn drop(&mut self) {
         let mut state = std::mem::take(self.state.get_mut());
         self.save(&mut state);
     }
 }
 
-/// Addresses that took traffic in one view and do not in the next.
+/// Returns the endpoint addresses that a service has in `old` but not in `new`.
 fn gone(old: &ViewItems, new: &ViewItems) -> BTreeSet<Ipv4Addr> {
     let mut gone = BTreeSet::new();
     for (key, item) in old {

@@ -1,9 +1,9 @@
-//! The ports that programs of this host have, or had until a moment ago: they stay theirs until they were free for a minute without a
-//! break.
+//! Tracks the ports that other programs on this host use or recently used. The cluster does not
+//! take such a port until it has been free for a full minute.
 //!
-//! A server that is started again, as for an upgrade, would else find its port taken by a service of the cluster, and so would one that
-//! comes after this daemon at boot: hence the list is on disk. Who has a port is read from the kernel: to try whether it can be bound would
-//! be in the way of its owner.
+//! Otherwise a server that restarts, for example for an upgrade, would lose its port to a service.
+//! The list is persisted so that the same holds for a server that starts after this daemon at boot.
+//! Port usage is read from `/proc`, because a trial bind could interfere with the port's owner.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -19,28 +19,28 @@ use crate::NetworkError;
 use crate::ingress::PortKey;
 use crate::port::{HeldPort, answers_at};
 
-/// How long a port is free before it is nobody's.
+/// How long a port must be free before the cluster may take it.
 const REST: Duration = Duration::from_secs(60);
 
-/// The ports of this host's programs.
+/// The ports of other programs on this host.
 #[derive(Debug, Default)]
 pub(crate) struct HostPorts {
     file: PathBuf,
-    /// Each with the time since when it is free.
+    /// The ports, each with the time since which it has been free.
     theirs: BTreeMap<PortKey, Option<Instant>>,
-    /// How long it has to be.
+    /// How long a port must be free before it is dropped from the list.
     pub(crate) rest: Duration,
 }
 
 impl HostPorts {
-    /// Those that were known last.
+    /// Loads the saved list from a directory.
     pub(crate) fn in_dir(dir: &Path) -> Self {
         let file = dir.join("host-ports");
         let known: Vec<PortKey> = fs::read(&file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
         Self { file, theirs: known.into_iter().map(|key| (key, None)).collect(), rest: REST }
     }
 
-    /// Looks which of them are free. To be called often.
+    /// Checks which of the ports are free. It must be called frequently.
     pub(crate) fn look(&mut self) {
         if self.theirs.is_empty() {
             return;
@@ -55,14 +55,16 @@ impl HostPorts {
         }
     }
 
-    /// Takes a port for a container or service, unless it is theirs. One that `is_ours` already is not theirs.
+    /// Reserves a port for a container or service, unless it belongs to another program. A port for
+    /// which `is_ours` returns true is never recorded as another program's.
     pub(crate) fn take(&mut self, port: PublishedPort, is_ours: impl Fn(PortKey) -> bool) -> Result<HeldPort, NetworkError> {
         let key = (port.published, port.protocol);
         if self.theirs.contains_key(&key) {
             return Err(NetworkError::PortTaken { port: port.published, protocol: port.protocol });
         }
         let taken = HeldPort::take(port);
-        // A mere connection to elsewhere may have the port too. Nobody wants it back when that has ended.
+        // An outgoing connection may also occupy the port, but it does not need the port again
+        // afterwards.
         if matches!(taken, Err(NetworkError::PortTaken { .. })) && !is_ours(key) && used().contains(&key) {
             self.theirs.insert(key, None);
             self.save();
@@ -75,32 +77,34 @@ impl HostPorts {
         let fresh = self.file.with_extension("new");
         let written = serde_json::to_vec(&keys).map_err(io::Error::from).and_then(|bytes| fs::write(&fresh, bytes));
         if let Err(error) = written.and_then(|()| fs::rename(&fresh, &self.file)) {
-            tracing::warn!(%error, "the ports of this host's programs are not on disk");
+            tracing::warn!(%error, "failed to save the list of ports that other programs use");
         }
     }
 }
 
-/// The ports that somebody has where published ones answer.
+/// Returns the ports that are bound on addresses where published ports are served.
 fn used() -> BTreeSet<PortKey> {
     let tables = [("tcp", Protocol::Tcp), ("tcp6", Protocol::Tcp), ("udp", Protocol::Udp), ("udp6", Protocol::Udp)];
     tables.into_iter().flat_map(|(table, protocol)| ports(table).into_iter().map(move |port| (port, protocol))).collect()
 }
 
-/// Of one of the kernel's tables of sockets. Those of TCP begin with the servers, and may go on with a hundred thousand connections.
+/// Returns those ports from one socket table in `/proc`. A TCP table lists the listeners first, so
+/// reading stops before the connections, of which there may be a hundred thousand.
 fn ports(table: &str) -> Vec<u16> {
-    // A kernel without IPv6 lacks its tables.
+    // A kernel without IPv6 has no IPv6 tables.
     let Ok(file) = File::open(format!("/proc/thread-self/net/{table}")) else { return Vec::new() };
     let lines = BufReader::new(file).lines().skip(1).map_while(Result::ok);
     let sockets = lines.map_while(|line| read(&line)).take_while(|socket| socket.listens || table.starts_with("udp"));
     sockets.filter(|socket| socket.matters).map(|socket| socket.port).collect()
 }
 
-/// What a line of such a table says.
+/// One parsed line of a socket table.
 #[derive(Debug, PartialEq, Eq)]
 struct Socket {
     port: u16,
     listens: bool,
-    /// Whether published ports answer at its address too. A server at `::` may have IPv6 alone, which the table does not say: it counts.
+    /// Whether published ports are also served on the socket's address. A listener on `::` always
+    /// counts, because the table does not show whether it is IPv6-only.
     matters: bool,
 }
 
@@ -117,7 +121,7 @@ fn read(line: &str) -> Option<Socket> {
     Some(Socket { port: u16::from_str_radix(port, 16).ok()?, listens: state == "0A", matters: address.is_some_and(answers_at) })
 }
 
-/// Four bytes of an address, as the kernel prints them: a number in the machine's order.
+/// Parses four bytes of an address, which the kernel prints as a number in native byte order.
 fn word(digits: &[u8]) -> Option<[u8; 4]> {
     u32::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok().map(u32::to_ne_bytes)
 }

@@ -1,5 +1,6 @@
-//! The published ports of ingress mode on this host: each is held by bound sockets, as host-mode ports are, and one that another program
-//! has (sshd's!) stays that program's: it is a conflict, told and tried again.
+//! The ingress ports on this host. Like host-mode ports, each is reserved with bound sockets. A
+//! port that another program such as sshd uses is left to that program, reported as a conflict and
+//! retried.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,10 +9,10 @@ use cluster_types::{Protocol, PublishedPort, ViewItem, ViewItems};
 use crate::host_ports::HostPorts;
 use crate::port::HeldPort;
 
-/// Names a port of a host.
+/// A host port number and its protocol.
 pub(crate) type PortKey = (u16, Protocol);
 
-/// The ports that are held, and those that could not be.
+/// The reserved ingress ports and those that could not be reserved.
 #[derive(Debug, Default)]
 pub(crate) struct Ingress {
     held: BTreeMap<PortKey, HeldPort>,
@@ -19,7 +20,8 @@ pub(crate) struct Ingress {
 }
 
 impl Ingress {
-    /// Takes what the view has and is not held, leaves what it has not. Says whether anything changed. `is_ours` tells ports of containers.
+    /// Reserves the view's ports and releases all others. Returns whether anything changed.
+    /// `is_ours` identifies the ports that containers hold.
     pub(crate) fn settle(&mut self, view: &ViewItems, host: &mut HostPorts, is_ours: impl Fn(PortKey) -> bool) -> bool {
         let wanted = wanted(view);
         let (had, closed) = (self.held.len(), std::mem::take(&mut self.closed));
@@ -37,7 +39,7 @@ impl Ingress {
                 }
                 Err(error) => {
                     if !closed.contains(&key) {
-                        tracing::warn!(%error, "a published port is not open on this host");
+                        tracing::warn!(%error, "failed to open a published port on this host");
                     }
                     self.closed.insert(key);
                 }
@@ -46,17 +48,17 @@ impl Ingress {
         changed || self.closed != closed
     }
 
-    /// Whether a port is held.
+    /// Returns whether a port is reserved.
     pub(crate) fn holds(&self, key: PortKey) -> bool {
         self.held.contains_key(&key)
     }
 
-    /// Ports that are not open here.
+    /// Returns the ports that could not be reserved.
     pub(crate) fn closed(&self) -> &BTreeSet<PortKey> {
         &self.closed
     }
 
-    /// Gives every port back.
+    /// Releases all ports.
     pub(crate) fn clear(&mut self) {
         *self = Self::default();
     }

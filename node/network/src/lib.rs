@@ -1,10 +1,14 @@
-//! What the kernel of a node is told: a network namespace and addresses for each container, the overlay that joins the hosts, and
-//! nftables rules for services' addresses, published ports, isolation and egress.
+//! The kernel network configuration of a node: a network namespace and addresses for each
+//! container, the overlay network between hosts, and nftables rules for service VIPs, published
+//! ports, isolation and egress.
 //!
-//! There is no bridge: each container has /32 addresses on a veth pair and a default route through 169.254.1.1, so that
-//! all its traffic crosses the host's IP stack and rules; one VXLAN device leads to all other hosts. `places`, `rules` and `fabric` are
-//! pure: they say what the kernel should have, from the network view. The rest is a thin shell over netlink and `nft`. It knows nothing
-//! of managers; the runtime attaches containers, the agent applies views.
+//! There is no bridge. Each container has /32 addresses on a veth pair and a default route through
+//! 169.254.1.1, so all its traffic passes through the host's IP stack and rules. One VXLAN device
+//! connects to all other hosts.
+//!
+//! The modules `naming`, `rules` and `fabric` are pure: they compute the desired kernel state from
+//! the network view. The rest is a thin I/O layer over netlink and `nft`. This crate does not talk
+//! to managers: the runtime attaches containers and the agent applies views.
 
 pub mod attachment;
 pub mod bench;

@@ -1,4 +1,5 @@
-//! The veth pair of one container, and what its namespace has: addresses, routes and the neighbour that all its packets go to.
+//! Configures a container's veth pair and, inside its namespace, the addresses, the routes and the
+//! neighbor entry of its gateway.
 
 use std::net::Ipv4Addr;
 use std::os::fd::RawFd;
@@ -18,90 +19,96 @@ use crate::places::{GATEWAY, LOOPBACK};
 use crate::route_socket::RouteSocket;
 use crate::{NetworkError, sysctl};
 
-/// Address of every host end, so that the neighbour entry is the same everywhere.
+/// The MAC address of every host-side interface, so that the neighbor entry is the same in all
+/// containers.
 const HOST_MAC: [u8; 6] = [0xee; 6];
-/// The container's end.
+/// The name of the interface inside the container.
 const INSIDE: &str = "eth0";
-/// Else the kernel makes a queue for each processor, and takes all but one away again.
+/// Without these attributes, the kernel creates one queue per CPU and then removes all but one.
 const ONE_QUEUE: [LinkAttribute; 2] = [LinkAttribute::NumTxQueues(1), LinkAttribute::NumRxQueues(1)];
 
-/// The container's end of its link.
+/// The container's end of its veth pair.
 pub(crate) struct Inside {
     socket: RouteSocket,
     index: u32,
-    /// The largest packet of both ends.
+    /// The MTU of both ends.
     pub(crate) mtu: u32,
 }
 
-/// In the namespace of the calling thread: makes the pair, with its other end as `link` in the namespace `host`, and the way to the gateway.
+/// Creates a veth pair and the route to the gateway in the calling thread's namespace. The peer is
+/// named `link` and placed in the namespace `host`.
 pub(crate) fn plug(link: &str, mtu: u32, host: RawFd) -> Result<Inside, NetworkError> {
     let socket = RouteSocket::open()?;
     let mut peer = LinkUnspec::new_with_name(link).address(HOST_MAC.to_vec()).mtu(mtu).setns_by_fd(host).build();
     peer.attributes.extend(ONE_QUEUE);
     let mut pair = LinkVeth::new(INSIDE, link).mtu(mtu).up().set_info_data(InfoData::Veth(InfoVeth::Peer(peer))).build();
     pair.attributes.extend(ONE_QUEUE);
-    socket.tell("making a veth pair", NewLink(pair))?;
-    socket.tell("bringing a container's loopback up", SetLink(LinkUnspec::new_with_index(LOOPBACK).up().build()))?;
-    // Its number is not told beforehand: some kernels put links of their own into each namespace.
+    socket.tell("creating a veth pair", NewLink(pair))?;
+    socket.tell("bringing up a container's loopback interface", SetLink(LinkUnspec::new_with_index(LOOPBACK).up().build()))?;
+    // The index must be looked up, because some kernels add their own interfaces to each new
+    // namespace.
     let index = socket.index(INSIDE)?;
     let mut neighbour = entry::neighbour(index, AddressFamily::Inet, GATEWAY, HOST_MAC);
     neighbour.header.state = NeighbourState::Permanent;
     neighbour.attributes.push(LinkLayerAddress(HOST_MAC.to_vec()));
-    socket.tell("giving a container its neighbour", NewNeighbour(neighbour))?;
-    socket.tell("giving a container its gateway", NewRoute(on_link(index, GATEWAY).build()))?;
+    socket.tell("adding the neighbor entry of a container's gateway", NewNeighbour(neighbour))?;
+    socket.tell("adding the route to a container's gateway", NewRoute(on_link(index, GATEWAY).build()))?;
     Ok(Inside { socket, index, mtu })
 }
 
-/// A route to one address behind an interface.
+/// Builds an on-link route to one address.
 pub(crate) fn on_link(index: u32, address: Ipv4Addr) -> RouteMessageBuilder<Ipv4Addr> {
     RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(address, 32).output_interface(index).scope(RouteScope::Link)
 }
 
-/// Inside: gives the container its addresses. All goes through the gateway, from the first address; to a further network from its own.
+/// Assigns the addresses inside the container. All traffic goes through the gateway. The source is
+/// the first address, except for traffic to another attached network, which uses the container's
+/// address in that network.
 pub(crate) fn give(end: &Inside, mtu: u32, addresses: &[TaskAddress], subnets: &[Subnet]) -> Result<(), NetworkError> {
     let (inside, index) = (&end.socket, end.index);
     if mtu != end.mtu {
-        inside.tell("fitting a container's link", SetLink(LinkUnspec::new_with_index(index).mtu(mtu).build()))?;
+        inside.tell("setting the MTU of a container's interface", SetLink(LinkUnspec::new_with_index(index).mtu(mtu).build()))?;
     }
     for has in addresses {
         let address = AddressMessageBuilder::<Ipv4Addr>::new().index(index).address(has.address, 32).build();
-        inside.tell("giving a container its address", NewAddress(address))?;
+        inside.tell("assigning an address to a container", NewAddress(address))?;
     }
     let Some(first) = addresses.first() else { return Ok(()) };
     let from = |has: &TaskAddress| RouteMessageBuilder::<Ipv4Addr>::new().gateway(GATEWAY).output_interface(index).pref_source(has.address);
-    inside.tell("giving a container its default route", NewRoute(from(first).build()))?;
+    inside.tell("adding a container's default route", NewRoute(from(first).build()))?;
     addresses.iter().skip(1).zip(subnets).try_for_each(|(has, subnet)| {
         let route = from(has).destination_prefix(subnet.base(), subnet.prefix()).build();
-        inside.tell("giving a container the route of a network", NewRoute(route))
+        inside.tell("adding a container's route to a network", NewRoute(route))
     })
 }
 
-/// On the host: leads a container's addresses to its link.
+/// Adds the host's routes to a container's addresses.
 pub(crate) fn route(host: &RouteSocket, link: &str, addresses: &[TaskAddress]) -> Result<(), NetworkError> {
     let index = host.index(link)?;
     let route = |has: &TaskAddress| NewRoute(on_link(index, has.address).protocol(PROTOCOL).build());
-    addresses.iter().try_for_each(|has| host.tell("routing to a container", route(has)))
+    addresses.iter().try_for_each(|has| host.tell("adding the route to a container", route(has)))
 }
 
-/// On the host: brings the link up.
+/// Brings up the host's end of a veth pair.
 pub(crate) fn raise(host: &RouteSocket, link: &str, mtu: u32) -> Result<(), NetworkError> {
     sysctl::settle_link(link);
-    host.tell("bringing a container's link up", SetLink(LinkUnspec::new_with_name(link).mtu(mtu).up().build()))
+    host.tell("bringing up a container's interface", SetLink(LinkUnspec::new_with_name(link).mtu(mtu).up().build()))
 }
 
-/// On the host: takes a link out of use, and its routes with it. It vanishes with its namespace, a little later: to take it away at once
-/// makes the kernel hold the caller's thread for some 20 ms.
+/// Brings down the host's end of a veth pair, which removes its routes. The interface disappears
+/// shortly afterwards with its namespace. Deleting it directly would block the calling thread for
+/// about 20 ms.
 pub(crate) fn lower(host: &RouteSocket, link: &str) {
-    if let Err(error) = host.tell("taking a link out of use", SetLink(LinkUnspec::new_with_name(link).down().build())) {
-        tracing::debug!(%error, link, "a link had gone already");
+    if let Err(error) = host.tell("bringing down a container's interface", SetLink(LinkUnspec::new_with_name(link).down().build())) {
+        tracing::debug!(%error, link, "failed to bring down an interface; assuming it is already gone");
     }
 }
 
-/// On the host: takes a link away before this returns.
+/// Deletes an interface on the host and waits until it is gone.
 pub(crate) async fn unplug(handle: &Handle, link: &str) {
     if let Ok(Some(found)) = handle.link().get().match_name(link).execute().try_next().await
         && let Err(error) = handle.link().del(found.header.index).execute().await
     {
-        tracing::debug!(%error, link, "a link had gone already");
+        tracing::debug!(%error, link, "failed to delete an interface; assuming it is already gone");
     }
 }

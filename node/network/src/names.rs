@@ -1,9 +1,11 @@
-//! The name service of a node: answers its containers' questions for services, tasks and addresses, at one address that is the same on
-//! every host, and passes other questions on to the host's own resolvers, or to those that the service was given (`--dns`).
+//! The DNS server of a node. It resolves services, tasks and addresses for the node's containers at
+//! an address that is the same on every host. Other queries are forwarded to the host's DNS
+//! servers, or to those configured for the service with `--dns`.
 //!
-//! What is answered is decided by pure code (`directory`, `verdict`, `reply`) from the network view and the networks that the asking
-//! container is in; the rest carries bytes. It keeps no answers: the view is local, and the host's resolver has a cache. The agent
-//! starts it and tells it who asks.
+//! Pure code (`directory`, `verdict`, `reply`) computes the response from the network view and the
+//! client's networks, and the other modules perform the I/O. There is no cache, because the view is
+//! local and the host's DNS server has its own. The caller that starts the server supplies a
+//! function that identifies clients.
 
 mod address;
 mod directory;
@@ -33,14 +35,15 @@ pub use verdict::{Asker, Verdict, judge};
 use crate::NetworkError;
 use resolver::Resolver;
 
-/// Where containers ask for names: what their resolv.conf says.
+/// The address of the DNS server, as written to each container's resolv.conf.
 pub const RESOLVER: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 53);
-/// The port of DNS.
+/// The DNS port.
 pub const PORT: u16 = 53;
-/// A recursive query for the name servers of the root zone, which every resolver can answer from its cache.
+/// A recursive query for the name servers of the root zone, which every resolver can answer from
+/// its cache.
 pub(crate) const ROOT_QUERY: [u8; 17] = [0, 1, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 1];
 
-/// A running name service. It ends when this is dropped.
+/// A running DNS server. Dropping it stops the server.
 #[derive(Debug)]
 pub struct NameServer {
     address: SocketAddr,
@@ -48,13 +51,15 @@ pub struct NameServer {
 }
 
 impl NameServer {
-    /// Starts to answer at `listen` over UDP and TCP; port 0 takes a free one. An address that is not of 127.0.0.0/8 is first given to
-    /// the loopback interface.
+    /// Starts serving on `listen` over UDP and TCP. Port 0 selects a free port. An address outside
+    /// 127.0.0.0/8 is first added to the loopback interface.
     ///
-    /// `lookup` says what is known of the container with an address; none when the address is no container's.
+    /// `lookup` returns the client that has a source address, or `None` if the address is not a
+    /// container's.
     ///
     /// # Errors
-    /// When the address cannot be given to the loopback interface, or another program of this host has the port.
+    /// Fails if the address cannot be added to the loopback interface or another program is using
+    /// the port.
     pub async fn serve(
         listen: Ipv4Addr,
         port: u16,
@@ -64,9 +69,9 @@ impl NameServer {
         if !listen.is_loopback() {
             ensure_address(listen).await?;
         }
-        let datagrams = UdpSocket::bind((listen, port)).await.map_err(NetworkError::kernel("opening the UDP port of the name service"))?;
-        let address = datagrams.local_addr().map_err(NetworkError::kernel("reading the port of the name service"))?;
-        let streams = TcpListener::bind(address).await.map_err(NetworkError::kernel("opening the TCP port of the name service"))?;
+        let datagrams = UdpSocket::bind((listen, port)).await.map_err(NetworkError::kernel("binding the DNS server's UDP port"))?;
+        let address = datagrams.local_addr().map_err(NetworkError::kernel("reading the DNS server's port"))?;
+        let streams = TcpListener::bind(address).await.map_err(NetworkError::kernel("binding the DNS server's TCP port"))?;
         let resolver = Arc::new(Resolver::new(Arc::new(lookup), upstreams));
         let mut loops = JoinSet::new();
         loops.spawn(udp::serve(datagrams, Arc::clone(&resolver)));
@@ -74,14 +79,14 @@ impl NameServer {
         Ok(Self { address, _loops: loops })
     }
 
-    /// Where it answers.
+    /// Returns the address on which the server listens.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 }
 
-/// The container that a packet is from. Both sockets are of IPv4, so that there always is one.
+/// Returns the source address of a packet. Both sockets are IPv4, so the IPv6 case never occurs.
 fn container(from: SocketAddr) -> Ipv4Addr {
     match from {
         SocketAddr::V4(from) => *from.ip(),

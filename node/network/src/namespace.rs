@@ -1,5 +1,6 @@
-//! Network namespaces as files: made on a throw-away thread (`unshare` changes the thread for good, so never a worker of the async
-//! runtime), kept alive by a bind mount below the data directory, gone with it.
+//! Network namespaces that are kept alive by a bind mount under the data directory. They are
+//! created on a short-lived thread and never on an async worker, because `unshare` changes the
+//! calling thread permanently.
 
 use std::fs::{self, File};
 use std::os::fd::AsFd as _;
@@ -10,32 +11,32 @@ use nix::sched::{CloneFlags, setns, unshare};
 
 use crate::{NetworkError, sysctl};
 
-/// What a thread does inside a namespace.
+/// A closure that runs on a thread inside a namespace.
 pub(crate) trait Work<T>: FnOnce() -> Result<T, NetworkError> + Send + 'static {}
 
 impl<T, F: FnOnce() -> Result<T, NetworkError> + Send + 'static> Work<T> for F {}
 
-/// Makes an empty namespace at `path`, and works in it.
+/// Creates an empty namespace at `path` and runs `work` in it.
 ///
 /// # Errors
-/// When the kernel refuses a step, or the work fails; nothing is left then.
+/// Fails if a kernel operation or `work` fails. The namespace is then removed.
 pub(crate) async fn create<T: Send + 'static>(path: PathBuf, work: impl Work<T>) -> Result<T, NetworkError> {
     on_a_thread(move || make(&path).and_then(|()| work()).inspect_err(|_| remove(&path))).await
 }
 
-/// Works in a new namespace that has no file.
+/// Runs `work` in a new namespace that is not bound to a file.
 ///
 /// # Errors
-/// When the kernel refuses, or the work fails.
+/// Fails if the namespace cannot be created or `work` fails.
 pub(crate) async fn nameless<T: Send + 'static>(work: impl Work<T>) -> Result<T, NetworkError> {
-    on_a_thread(|| unshare(CloneFlags::CLONE_NEWNET).map_err(NetworkError::kernel("making a network namespace")).and_then(|()| work()))
+    on_a_thread(|| unshare(CloneFlags::CLONE_NEWNET).map_err(NetworkError::kernel("creating a network namespace")).and_then(|()| work()))
         .await
 }
 
-/// Works in a namespace.
+/// Runs `work` in the namespace at `path`.
 ///
 /// # Errors
-/// When it is none, the kernel refuses, or the work fails.
+/// Fails if `path` is not a namespace, if it cannot be entered, or if `work` fails.
 pub(crate) async fn visit<T: Send + 'static>(path: PathBuf, work: impl Work<T>) -> Result<T, NetworkError> {
     on_a_thread(move || {
         enter(&File::open(&path).map_err(NetworkError::file("opening a network namespace"))?)?;
@@ -44,28 +45,29 @@ pub(crate) async fn visit<T: Send + 'static>(path: PathBuf, work: impl Work<T>) 
     .await
 }
 
-/// Takes the calling thread into a namespace. Only for [`Work`].
+/// Moves the calling thread into a namespace. It may be called only from a [`NamespaceWork`]
+/// closure.
 pub(crate) fn enter(namespace: &File) -> Result<(), NetworkError> {
     setns(namespace.as_fd(), CloneFlags::CLONE_NEWNET).map_err(NetworkError::kernel("entering a network namespace"))
 }
 
-/// Works on a thread of its own, which starts in the namespace of the caller.
+/// Runs `work` on a new thread, which starts in the caller's namespace.
 pub(crate) async fn on_a_thread<T: Send + 'static>(work: impl Work<T>) -> Result<T, NetworkError> {
     let (done, result) = tokio::sync::oneshot::channel();
     let spawned = std::thread::Builder::new().name("netns".to_owned()).spawn(move || drop(done.send(work())));
     spawned.map_err(NetworkError::kernel("starting a thread for a network namespace"))?;
-    result.await.map_err(NetworkError::kernel("making a network namespace"))?
+    result.await.map_err(NetworkError::kernel("creating a network namespace"))?
 }
 
 fn make(path: &Path) -> Result<(), NetworkError> {
-    File::create(path).map_err(NetworkError::file("making the file of a network namespace"))?;
-    unshare(CloneFlags::CLONE_NEWNET).map_err(NetworkError::kernel("making a network namespace"))?;
+    File::create(path).map_err(NetworkError::file("creating the mount point of a network namespace"))?;
+    unshare(CloneFlags::CLONE_NEWNET).map_err(NetworkError::kernel("creating a network namespace"))?;
     sysctl::settle_inside();
     let none: Option<&str> = None;
-    mount(Some("/proc/thread-self/ns/net"), path, none, MsFlags::MS_BIND, none).map_err(NetworkError::kernel("keeping a network namespace"))
+    mount(Some("/proc/thread-self/ns/net"), path, none, MsFlags::MS_BIND, none).map_err(NetworkError::kernel("bind-mounting a network namespace"))
 }
 
-/// Whether the file is a live namespace: after a reboot it is an empty file.
+/// Returns whether the file is a mounted namespace. After a reboot it is only an empty file.
 #[must_use]
 pub fn is_alive(path: &Path) -> bool {
     /// Magic number of nsfs (`linux/magic.h`).
@@ -73,7 +75,8 @@ pub fn is_alive(path: &Path) -> bool {
     rustix::fs::statfs(path).is_ok_and(|stat| stat.f_type == NSFS)
 }
 
-/// Ends a namespace and removes its file. Its links vanish with it, a little later.
+/// Unmounts a namespace and removes its file. The kernel destroys its interfaces shortly
+/// afterwards.
 pub fn remove(path: &Path) {
     while umount2(path, MntFlags::MNT_DETACH).is_ok() {}
     let _ = fs::remove_file(path);

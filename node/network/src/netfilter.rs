@@ -1,5 +1,8 @@
-//! Netfilter's own netlink: changes of the rules, their generation, and the table of connections. A socket belongs to the namespace where
-//! it was opened, so that any thread may use it. It is kept: to close one waits until the kernel has freed what was deleted.
+//! The netfilter netlink socket, used for nftables transactions, the nftables generation and
+//! conntrack.
+//!
+//! A socket belongs to the namespace in which it was opened, so any thread can use it. It is kept
+//! open because closing it blocks until the kernel has freed all deleted objects.
 
 pub(crate) mod message;
 
@@ -18,44 +21,45 @@ const GET_GENERATION: u16 = (NFTABLES << 8) | 16;
 /// `NFTA_GEN_ID`.
 const GENERATION_ID: u16 = 1;
 
-/// A socket. Calls block, but only as long as the kernel works on them.
+/// A netfilter netlink socket. Calls block, but only while the kernel processes them.
 #[derive(Debug)]
 pub(crate) struct Netfilter {
     socket: Mutex<(Socket, u32)>,
 }
 
 impl Netfilter {
-    /// Opens one in the namespace of the calling thread.
+    /// Opens a socket in the calling thread's namespace.
     pub(crate) fn open() -> Result<Self, NetworkError> {
-        let step = "opening netfilter's netlink";
+        let step = "opening a netfilter netlink socket";
         let mut socket = Socket::new(NETLINK_NETFILTER).map_err(NetworkError::file(step))?;
         socket.bind_auto().map_err(NetworkError::file(step))?;
         socket.connect(&SocketAddr::new(0, 0)).map_err(NetworkError::file(step))?;
-        // A refusal need not repeat the message.
+        // Error messages do not need to echo the request.
         socket.set_cap_ack(true).map_err(NetworkError::file(step))?;
         Ok(Self { socket: Mutex::new((socket, 0)) })
     }
 
-    /// A number that grows by one with every transaction on the rules of this namespace, of whomever.
+    /// Returns the nftables generation, which every transaction in this namespace increments.
     pub(crate) fn generation(&self) -> Result<u32, NetworkError> {
         let mut generation = None;
         self.exchange(GET_GENERATION, REQUEST | ACK, &[], |body| generation = message::number(body, GENERATION_ID))?;
-        generation.ok_or_else(|| NetworkError::kernel("reading the generation of the rules")("the kernel gave none"))
+        generation.ok_or_else(|| NetworkError::kernel("reading the nftables generation")("the kernel's response has no generation ID"))
     }
 
-    /// Has the kernel carry out a batch, all or nothing.
+    /// Commits a batch atomically.
     pub(crate) fn commit(&self, batch: &[u8]) -> Result<(), NetworkError> {
-        let step = "changing the rules";
+        let step = "updating the nftables rules";
         let (socket, _) = &*self.socket.lock().unwrap_or_else(PoisonError::into_inner);
-        // A batch is one datagram. Root of a user namespace may not make room for it; then only a large one fails, when it is sent.
+        // A batch is a single datagram. Root in a user namespace cannot enlarge the buffer, in
+        // which case only a large batch fails, when it is sent.
         let _ = sockopt::set_socket_send_buffer_size_force(socket, batch.len());
         socket.send(batch, 0).map_err(NetworkError::file(step))?;
         refusal(socket).map_or(Ok(()), |errno| Err(NetworkError::file(step)(errno.into())))
     }
 
-    /// Sends a request and hands out the body of each answer.
+    /// Sends a request and calls `each` with the body of every response message.
     pub(crate) fn exchange(&self, kind: u16, flags: u16, body: &[u8], mut each: impl FnMut(&[u8])) -> Result<(), NetworkError> {
-        let step = "talking to netfilter";
+        let step = "sending a netfilter request";
         let mut socket = self.socket.lock().unwrap_or_else(PoisonError::into_inner);
         socket.1 = socket.1.wrapping_add(1);
         let (socket, sequence) = (&socket.0, socket.1);
@@ -73,14 +77,15 @@ impl Netfilter {
     }
 }
 
-/// The kernel's first complaint about what was sent with the sequence number 0. It is done when `send` returns, so nothing is waited for. All
-/// complaints are read: the next sender must not find them.
+/// Returns the kernel's first error for the messages sent with sequence number 0. The kernel has
+/// processed them when `send` returns, so this does not wait. All errors are drained so that the
+/// next caller does not read them.
 pub(crate) fn refusal(socket: &Socket) -> Option<Errno> {
     let (mut first, mut bytes) = (None, [0; 1024]);
     loop {
         match recv(socket, &mut bytes, RecvFlags::DONTWAIT) {
             Ok((length, _)) => first = first.or_else(|| complaint(bytes.get(..length)?)),
-            // There were more than the socket holds. Those that it does hold come next.
+            // The receive buffer overflowed. The errors that did fit are read next.
             Err(Errno::NOBUFS) => return refusal(socket).or(Some(Errno::NOBUFS)),
             Err(Errno::AGAIN) => return first,
             Err(errno) => return Some(errno),

@@ -1,7 +1,9 @@
-//! Hears whether anybody changed links, addresses, routes, policy rules or neighbours of this host, so that the audit need not read them
-//! all to find that nobody did. It does not say what changed, or who did: our own changes are news too.
+//! Monitors netlink for changes to the host's interfaces, addresses, routes, policy rules and
+//! neighbors, so that the drift check can skip reading them when nothing changed. It does not
+//! report what changed or which process changed it, so the daemon's own changes count too.
 //!
-//! Of a link's switches the kernel tells `rp_filter`, and IPv6 shows by the routes and addresses that it brings. Others change silently.
+//! Of an interface's sysctls, the kernel announces `rp_filter`, and enabling IPv6 is visible
+//! through new routes and addresses. The others change without a notification.
 
 use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_ROUTE;
@@ -10,39 +12,44 @@ use rustix::net::{RecvFlags, recv};
 
 use crate::NetworkError;
 
-/// `RTNLGRP_*`: `LINK`, `NEIGH`, `IPV4_IFADDR`, `IPV4_ROUTE`, `IPV4_RULE`, `IPV6_IFADDR`, `IPV6_ROUTE`, `IPV4_NETCONF`.
+/// `RTNLGRP_*`: `LINK`, `NEIGH`, `IPV4_IFADDR`, `IPV4_ROUTE`, `IPV4_RULE`, `IPV6_IFADDR`,
+/// `IPV6_ROUTE`, `IPV4_NETCONF`.
 const GROUPS: [u32; 8] = [1, 3, 5, 7, 8, 9, 11, 24];
 /// `RTM_NEWNEIGH` and `RTM_DELNEIGH`.
 const ABOUT_NEIGHBOURS: [u16; 2] = [28, 29];
-/// So much of a message is read: its header, and what a neighbour has up to the number of its link.
+/// The number of bytes read from each message: the header and a neighbor message's fields up to the
+/// interface index.
 const BEGINNING: usize = 24;
-/// More messages than the socket holds. When they come as fast as they are read, reading ends here.
+/// The maximum number of messages read per call, which is more than the socket buffer holds. It
+/// ends the loop if messages arrive as fast as they are read.
 const MANY: usize = 1000;
 
-/// A socket that the kernel tells. Nobody waits on it: what comes lies there until somebody asks.
+/// A socket that receives netlink notifications. It is polled, and notifications stay in its buffer
+/// until then.
 #[derive(Debug)]
 pub(crate) struct News {
     socket: Socket,
 }
 
 impl News {
-    /// Listens in the namespace of the calling thread.
+    /// Subscribes to notifications in the calling thread's namespace.
     pub(crate) fn open() -> Result<Self, NetworkError> {
-        let step = "listening for changes of the network";
+        let step = "subscribing to netlink notifications";
         let mut socket = Socket::new(NETLINK_ROUTE).map_err(NetworkError::file(step))?;
         socket.bind_auto().map_err(NetworkError::file(step))?;
         GROUPS.into_iter().try_for_each(|group| socket.add_membership(group)).map_err(NetworkError::file(step))?;
         Ok(Self { socket })
     }
 
-    /// Whether there was any since the last call. Neighbours count on the overlay's link alone: those of others come and go with traffic.
+    /// Returns whether anything changed since the last call. Neighbor changes count only on the
+    /// VXLAN device, because on other interfaces they follow normal traffic.
     pub(crate) fn take(&self, overlay: Option<u32>) -> bool {
         let (mut any, mut message) = (false, [0; BEGINNING]);
         for _ in 0..MANY {
             match recv(&self.socket, &mut message, RecvFlags::DONTWAIT) {
                 Ok(_) => any |= link_of_neighbour(message).is_none_or(|link| Some(link) == overlay),
                 Err(Errno::AGAIN) => return any,
-                // The socket ran over: what was lost may have been anything.
+                // The buffer overflowed, so any change may have been lost.
                 Err(_) => any = true,
             }
         }
@@ -80,7 +87,7 @@ mod tests {
             "ip route add unreachable 10.0.0.0/8",
             "ip rule add pref 5 table 5",
             "echo 1 > /proc/sys/net/ipv4/conf/ours/rp_filter; echo 2 > /proc/sys/net/ipv4/conf/ours/rp_filter",
-            // The route is lost among the neighbours.
+            // The route's notification is lost in the flood of neighbor notifications.
             "(seq 2000 | sed 's/.*/neigh replace 192.0.2.8 lladdr 02:00:00:00:00:08 dev other\\nneigh del 192.0.2.8 dev other/'; \
              echo route del 10.0.0.0/8) | ip -batch -",
         ] {

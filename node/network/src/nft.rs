@@ -1,5 +1,6 @@
-//! Hands a whole table to the `nft` program, which applies it as one transaction, and asks it what a table has. Changes do not come here:
-//! to start it costs more than they do (`rules/batch.rs`).
+//! Runs `nft` to replace a whole table in one transaction and to list a table. Incremental changes
+//! use netlink directly (`rules/batch.rs`), because starting `nft` costs more than the change
+//! itself.
 
 use std::process::{Output, Stdio};
 
@@ -8,10 +9,10 @@ use tokio::process::Command;
 
 use crate::NetworkError;
 
-/// Applies a document, all or nothing.
+/// Applies a document atomically.
 ///
 /// # Errors
-/// When `nft` is missing or refuses.
+/// Fails if `nft` is missing or rejects the document.
 pub(crate) async fn apply(document: &str) -> Result<(), NetworkError> {
     said(run(&["-f", "-"], document).await?)
 }
@@ -20,18 +21,19 @@ fn said(output: Output) -> Result<(), NetworkError> {
     if output.status.success() { Ok(()) } else { Err(NetworkError::Rules(String::from_utf8_lossy(&output.stderr).trim().to_owned())) }
 }
 
-/// Whether a document would be taken. Nothing is applied.
+/// Checks a document without applying it.
 ///
 /// # Errors
-/// When `nft` is missing or refuses.
+/// Fails if `nft` is missing or rejects the document.
 pub(crate) async fn check(document: &str) -> Result<(), NetworkError> {
     said(run(&["-c", "-f", "-"], document).await?)
 }
 
-/// What a table has, in a form that does not depend on the order in which it was made. None when there is no such table.
+/// Lists a table in a form that does not depend on creation order. Returns `None` if the table does
+/// not exist.
 ///
 /// # Errors
-/// When `nft` cannot be run.
+/// Fails if `nft` cannot be run.
 pub(crate) async fn list(table: &str) -> Result<Option<String>, NetworkError> {
     let output = run(&["list", "table", "ip", table], "").await?;
     Ok(output.status.success().then(|| in_order(&String::from_utf8_lossy(&output.stdout))))
@@ -45,9 +47,9 @@ async fn run(arguments: &[&str], input: &str) -> Result<Output, NetworkError> {
         .stderr(Stdio::piped())
         .kill_on_drop(true)
         .spawn()
-        .map_err(|error| NetworkError::Rules(format!("cannot run nft ({error}): install the package nftables")))?;
+        .map_err(|error| NetworkError::Rules(format!("cannot run nft ({error}); install the nftables package")))?;
     if let Some(mut stdin) = child.stdin.take() {
-        // A broken pipe means that nft refused early; its words come with the exit.
+        // A broken pipe means that nft exited early. Its error message is collected below.
         let _ = stdin.write_all(input.as_bytes()).await;
     }
     child.wait_with_output().await.map_err(|error| NetworkError::Rules(error.to_string()))

@@ -1,34 +1,38 @@
-//! Where a daemon's things are in the kernel: names, numbers of tables and priorities, all derived from its tag. Pure.
+//! The names, routing table IDs and rule priorities of a daemon's kernel objects, all derived from
+//! its tag by pure functions.
 //!
-//! Everything global to a machine carries the tag, so that several daemons on one machine do not meet.
+//! Every host-wide object depends on the tag, so that several daemons on one host do not collide.
 
 use std::net::Ipv4Addr;
 
 pub use crate::names::RESOLVER;
 
-/// Interface names of the host's ends of containers begin with this.
+/// The name prefix of the containers' host-side veth interfaces.
 pub const LINK_PREFIX: &str = "clu";
-/// Interface names of the overlay between hosts begin with this.
+/// The name prefix of the VXLAN device.
 pub const OVERLAY_PREFIX: &str = "clv";
-/// The name of a daemon's nftables table begins with this.
+/// The name prefix of a daemon's nftables table.
 pub(crate) const TABLE_PREFIX: &str = "cluster_";
-/// The next hop of every container; nobody owns it, a permanent neighbour entry answers for it.
+/// The default gateway of every container. No interface has this address, and a permanent neighbor
+/// entry resolves it.
 pub const GATEWAY: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
-/// What a probe of whether hosts reach each other begins with. No VXLAN header begins so (its flag is not set): the kernel drops it.
+/// The first bytes of a connectivity probe between hosts. They are not a valid VXLAN header,
+/// because the VNI flag is unset, so the kernel drops the packet.
 pub const PROBE_MAGIC: [u8; 8] = *b"\x00CLPROBE";
-/// The identifier of the overlay in VXLAN headers.
+/// The VXLAN network identifier of the overlay.
 pub const VNI: u32 = 4096;
-/// Bytes that the overlay adds to each packet.
+/// The number of bytes that VXLAN adds to each packet.
 pub const OVERHEAD: u32 = 50;
-/// The low bits of marks: the number of the node that a flow came in through.
+/// The mask of the mark bits that hold the number of the node through which a flow entered the
+/// cluster.
 pub const NODE_MARK: u32 = 0xffff;
-/// The bit of a flow's mark that says that it came by a published port.
+/// The mark bit of flows that arrived through a published port.
 pub const PUBLISHED_MARK: u32 = 0x1_0000;
-/// The number of the main routing table.
+/// The ID of the main routing table.
 pub const MAIN_TABLE: u32 = 254;
-/// Number of the loopback interface in every network namespace.
+/// The index of the loopback interface in every network namespace.
 pub(crate) const LOOPBACK: u32 = 1;
-/// The table of the addresses that are the host's own.
+/// The ID of the local routing table, which holds the host's own addresses.
 pub const LOCAL_TABLE: u32 = 255;
 
 /// The TCP port that the check of published ports connects to.
@@ -41,32 +45,33 @@ pub(crate) struct CheckLink {
     pub(crate) address: Ipv4Addr,
 }
 
-/// A hardware address.
+/// A MAC address.
 pub type Mac = [u8; 6];
 
-/// Where the things of one daemon are.
+/// The names and numbers of one daemon's kernel objects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Places {
-    /// The table of rules.
+    /// The name of the nftables table.
     pub table: String,
-    /// The VXLAN device.
+    /// The name of the VXLAN device.
     pub device: String,
-    /// What the host's ends of its containers begin with.
+    /// The name prefix of this daemon's host-side veth interfaces.
     pub links: String,
-    /// The first of its three priorities of policy rules.
+    /// The first of the daemon's three policy rule priorities.
     pub priority: u32,
-    /// The number of the routing table of node 0; the next are those of the nodes.
+    /// The base of the per-node routing table IDs. A node's table is this plus its number.
     pub first_table: u32,
-    /// The metric of its routes that refuse.
+    /// The metric of the daemon's unreachable routes.
     pub metric: u32,
-    /// Where the checks act as a container. No container has the number 0.
+    /// The interface through which the checks act as a container. No container has index 0.
     pub(crate) checker: CheckLink,
-    /// Where they act as a client outside. The name matches none of the rules for our interfaces.
+    /// The interface through which the checks act as an external client. Its name matches none of
+    /// the rules for our interfaces.
     pub(crate) check_client: CheckLink,
 }
 
 impl Places {
-    /// The places of the daemon with a tag.
+    /// Derives the names and numbers from a daemon's tag.
     #[must_use]
     pub fn of(tag: &str) -> Self {
         let hash = hash(tag);
@@ -83,27 +88,28 @@ impl Places {
         }
     }
 
-    /// The routing table whose default route leads to a node.
+    /// Returns the ID of the routing table whose default route leads to a node.
     #[must_use]
     pub fn table_of(&self, number: u16) -> u32 {
         self.first_table + u32::from(number)
     }
 
-    /// Whether a policy rule's priority is one of its own.
+    /// Returns whether a policy rule priority belongs to this daemon.
     #[must_use]
     pub fn has_priority(&self, priority: u32) -> bool {
         (self.priority..self.priority + 3).contains(&priority)
     }
 }
 
-/// The hardware address of a node's VXLAN device: locally administered, and no other than its number makes it.
+/// Returns the MAC address of a node's VXLAN device, which is locally administered and derived only
+/// from the node's number.
 #[must_use]
 pub fn node_mac(number: u16) -> Mac {
     let [high, low] = number.to_be_bytes();
     [0x02, 0x43, 0x4c, 0x00, high, low]
 }
 
-/// FNV-1a.
+/// Returns the 32-bit FNV-1a hash of `text`.
 pub(crate) fn hash(text: &str) -> u32 {
     text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }

@@ -1,5 +1,7 @@
-//! Published ports: chosen, and held by bound sockets for as long as they are published, so that no other program of the host takes them
-//! and a port that is taken already (sshd's!) is refused (failures E13). Packets never reach the sockets: the rules send them on.
+//! Allocates published ports and reserves them with bound sockets for as long as they are
+//! published. This prevents other programs on the host from taking them, and rejects a port that is
+//! already in use, such as sshd's. Packets never reach the sockets, because the nftables rules
+//! forward them.
 
 use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
@@ -13,22 +15,22 @@ use rustix::net::{AddressFamily, Shutdown, SocketAddrV4, SocketType, bind, liste
 use crate::NetworkError;
 use crate::names::{PORT, RESOLVER};
 
-/// Ports that are given where none was asked for (swarm's range).
+/// The range from which a port is allocated if none is specified. It is the same as in Swarm.
 const AUTOMATIC: std::ops::RangeInclusive<u16> = 30_000..=32_767;
 
-/// A published port with the sockets that hold it.
+/// A published port and the sockets that reserve it.
 #[derive(Debug)]
 pub struct HeldPort {
-    /// With its real number on the host.
+    /// The port, with the host port number that was allocated.
     pub port: PublishedPort,
     _sockets: Vec<OwnedFd>,
 }
 
 impl HeldPort {
-    /// Takes a port, or a free one when its number is 0.
+    /// Reserves a port, or allocates a free one if its number is 0.
     ///
     /// # Errors
-    /// When it is taken, or none is free.
+    /// Fails if the port is in use or no port is free.
     pub fn take(mut port: PublishedPort) -> Result<Self, NetworkError> {
         if port.published != 0 {
             return match hold(port) {
@@ -50,8 +52,9 @@ impl HeldPort {
     }
 }
 
-/// Whether published ports answer at an address of this host: at 127.0.0.1 and all that others reach. The rest of 127.0.0.0/8, where
-/// systemd-resolved has its port 53, and our own name service's address are left to those who are there (`rules/base.rs`).
+/// Returns whether published ports are served on an address of this host. They are served on
+/// 127.0.0.1 and all external addresses. The rest of 127.0.0.0/8, where systemd-resolved uses port
+/// 53, and the cluster DNS server's address are excluded (`rules/base.rs`).
 pub(crate) fn answers_at(address: Ipv4Addr) -> bool {
     address != RESOLVER && (!address.is_loopback() || address == Ipv4Addr::LOCALHOST)
 }
@@ -60,9 +63,11 @@ fn lacks(port: &PublishedPort) -> NetworkError {
     NetworkError::NoAddress { address: port.address.unwrap_or(Ipv4Addr::UNSPECIFIED), port: port.target }
 }
 
-/// One socket for all addresses, or for the one that is asked for; or one for each where a published port answers, when somebody has the port
-/// at another one. So it always is with that of names, or our own name service would find it taken. An address that the host gets later is
-/// not held then.
+/// Binds one socket to the requested address, or else to the wildcard address.
+///
+/// If the wildcard bind fails because the port is in use, binds one socket to each address on which
+/// published ports are served. Port 53 is always bound this way, so that the cluster's DNS server
+/// can still bind it. Addresses that the host gains later are then not reserved.
 fn hold(port: PublishedPort) -> Result<Vec<OwnedFd>, Errno> {
     if let Some(address) = port.address {
         return hold_at(address, port).map(|socket| vec![socket]);
@@ -78,11 +83,12 @@ fn hold(port: PublishedPort) -> Result<Vec<OwnedFd>, Errno> {
     addresses.filter(|address| answers_at(*address)).map(|address| hold_at(address, port)).collect()
 }
 
-/// A bound socket that does not listen: whoever asks for the port hears that it is taken.
+/// Returns a bound socket that does not listen, so that any other attempt to bind the port fails.
 ///
-/// Connections that another program had there and that are over keep a port for a minute, except from one that may use it again
-/// (`SO_REUSEADDR`). But two sockets that both may are let to one port as long as neither listens. So this one gives that right up once it
-/// has the port, and listens for a moment, which has the kernel note it; shut at once, it accepts nothing.
+/// `SO_REUSEADDR` is needed to bind a port that still has another program's connections in
+/// `TIME_WAIT`. However, two sockets with that option can share a port as long as neither listens.
+/// This socket therefore listens briefly and clears the option, which makes the kernel record it.
+/// It is shut down immediately, so it accepts no connections.
 fn hold_at(address: Ipv4Addr, port: PublishedPort) -> Result<OwnedFd, Errno> {
     let kind = match port.protocol {
         Protocol::Tcp => SocketType::STREAM,
@@ -103,7 +109,7 @@ fn hold_at(address: Ipv4Addr, port: PublishedPort) -> Result<OwnedFd, Errno> {
     Ok(socket)
 }
 
-/// Whether a port of this host is free now.
+/// Returns whether a port of this host is free.
 #[cfg(test)]
 pub(crate) fn is_free(port: u16, protocol: Protocol) -> bool {
     match protocol {
@@ -134,7 +140,7 @@ mod tests {
         drop(held);
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let taken = listener.local_addr().unwrap().port();
-        assert!(HeldPort::take(tcp(taken)).unwrap_err().to_string().contains("is taken on this host"));
+        assert!(HeldPort::take(tcp(taken)).unwrap_err().to_string().contains("is in use by another program or container"));
         for published in [0, number] {
             let elsewhere = PublishedPort { address: Some(Ipv4Addr::new(192, 0, 2, 77)), ..tcp(published) };
             assert!(matches!(HeldPort::take(elsewhere), Err(NetworkError::NoAddress { port: 80, .. })));
@@ -147,14 +153,14 @@ mod tests {
         let number = server.local_addr().unwrap().port();
         let mut client = TcpStream::connect(("127.0.0.1", number)).unwrap();
         let (connection, _) = server.accept().unwrap();
-        // Who closes first keeps the port for a minute.
+        // The side that closes first keeps the port in TIME_WAIT for a minute.
         drop((connection, server));
         assert_eq!(client.read(&mut [0]).unwrap(), 0);
         drop(client);
         let held = HeldPort::take(tcp(number)).unwrap();
-        assert!(!is_free(number, Protocol::Tcp), "a server that may use ports again");
-        assert!(TcpStream::connect(("127.0.0.1", number)).is_err(), "nobody listens");
-        assert!(HeldPort::take(tcp(number)).is_err(), "another holder");
+        assert!(!is_free(number, Protocol::Tcp), "a server with SO_REUSEADDR must not get the port");
+        assert!(TcpStream::connect(("127.0.0.1", number)).is_err(), "the reserving socket must not listen");
+        assert!(HeldPort::take(tcp(number)).is_err(), "the port must not be reserved twice");
         drop(held);
         assert!(is_free(number, Protocol::Tcp));
     }

@@ -1,9 +1,11 @@
-//! Whether the overlay's packets can pass between two hosts, found out before one of them joins: each sends the other a few datagrams to the
-//! data port, small ones and ones of the full size that may not be fragmented, and tells what arrived.
+//! Tests whether overlay packets can pass between two hosts before one of them joins. Each host
+//! sends a few datagrams to the other's data port, both small ones and full-size ones with
+//! fragmentation disabled, and reports which ones it received.
 //!
-//! The port may belong to the kernel's VXLAN device, so a raw socket listens beside it: behind the input rules of a firewall, as the device
-//! is. Packets begin with `PROBE_MAGIC`, which the device drops and the rules of a node let through. What the outcome means is the
-//! daemon's to say; `datagram` and the reading of tables are pure.
+//! The kernel's VXLAN device may own the port, so the probes are received on a raw socket, which
+//! like the device is subject to the firewall's input rules. Probes start with `PROBE_MAGIC`, which
+//! the device drops and a node's rules allow. The daemon interprets the result. `datagram` and the
+//! parsing of `/proc` tables are pure.
 
 mod datagram;
 mod holder;
@@ -21,59 +23,64 @@ use crate::NetworkError;
 use receiver::Receiver;
 use sender::Sender;
 
-/// Tells the packets of one exchange from all others.
+/// Distinguishes the packets of one exchange from all others.
 pub type Nonce = [u8; 16];
 
-/// The way of probes between two hosts, as one of them sees it.
+/// The addresses, port and nonce of a probe exchange, from one host's point of view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Way {
     /// The address of this host that the overlay uses.
     pub own: Ipv4Addr,
-    /// The other host's.
+    /// The address of the other host.
     pub peer: Ipv4Addr,
-    /// The overlay's UDP port, on both.
+    /// The overlay's UDP port on both hosts.
     pub port: u16,
-    /// Which packets count.
+    /// The nonce that identifies this exchange's packets.
     pub nonce: Nonce,
 }
 
-/// What arrived from the other host.
+/// The kinds of probes received from the other host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Arrived {
-    /// A small packet.
+    /// Whether a small packet was received.
     pub small: bool,
-    /// One of the full size, which was not fragmented.
+    /// Whether an unfragmented full-size packet was received.
     pub full: bool,
 }
 
 impl Arrived {
-    /// Whether nothing is awaited any more.
+    /// Returns whether both kinds were received.
     #[must_use]
     pub fn all(self) -> bool {
         self.small && self.full
     }
 }
 
-/// An exchange that is under way.
+/// A probe exchange with another host.
 pub struct Exchange {
     receiver: Receiver,
     sender: Sender,
 }
 
 impl Exchange {
-    /// Opens what listens and what sends. `mtu` is the full size: the largest packet of the interface that has `way.own`.
+    /// Opens the receiving and sending sockets. `mtu` is the size of a full-size probe, which is
+    /// the MTU of the interface that has `way.own`.
     ///
     /// # Errors
-    /// When the kernel refuses: without the right to open raw sockets, or when the address is none of this host.
+    /// Fails if the process may not open raw sockets or the address does not belong to this host.
     pub async fn open(way: Way, mtu: u32) -> Result<Self, NetworkError> {
         Ok(Self { receiver: Receiver::open(way)?, sender: Sender::open(way, mtu).await? })
     }
 
-    /// Listens until all arrived or the time is over. Sends meanwhile, and to the end of its rounds after that, since the other host may lack
-    /// some still; `kept` is dropped then. Also says what the kernel had against sending.
+    /// Sends probes and listens until both kinds are received or the timeout `patience` expires.
+    /// Returns the received kinds and the first send error.
+    ///
+    /// Sending continues in the background until all rounds are done, because the other host may
+    /// still be waiting for probes. `kept` is dropped at that point.
     pub async fn run(self, patience: Duration, kept: impl Send + 'static) -> (Arrived, Option<String>) {
         let Self { receiver, sender } = self;
-        // Before anything can have arrived: the other host may have sent all of its own already.
+        // The first round is sent before listening, because the other host's probes may already
+        // have arrived, which would end the wait immediately.
         let trouble = sender.send().await;
         tokio::spawn(async move {
             sender.send_again().await;

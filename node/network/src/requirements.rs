@@ -1,5 +1,6 @@
-//! Whether this host has what the containers' network takes: asked of `nft` and of the kernel, with what is used of them. Nothing of the
-//! host is changed. The daemon asks before it starts anything: without it everything else would seem well, and no port answer.
+//! Checks that `nft` and the kernel support the features that container networking uses, without
+//! changing the host. The daemon runs this check before starting anything, because otherwise it
+//! would appear healthy while no port responds.
 
 use std::io::ErrorKind;
 use std::process::{Command, Stdio};
@@ -12,16 +13,16 @@ use crate::places::VNI;
 use crate::route_socket::RouteSocket;
 use crate::{NetworkError, distribution, namespace, nft};
 
-/// What a host lacks.
+/// A requirement that the host does not meet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Lack {
-    /// In words that follow "this host lacks".
+    /// A description that completes the sentence "this host lacks ...".
     pub what: String,
-    /// A command that mends it.
+    /// A command that installs the requirement.
     pub fix: &'static str,
 }
 
-/// What rules are made of, each kind once.
+/// A ruleset that uses each required nftables feature once.
 const RULES: &str = "table ip cluster_needs {
   map verdicts { type ipv4_addr : verdict; flags interval; }
   map zones { typeof ether saddr : ct zone; }
@@ -34,24 +35,24 @@ const RULES: &str = "table ip cluster_needs {
 }
 ";
 
-/// The first thing that this host lacks.
+/// Checks all requirements.
 ///
 /// # Errors
-/// When there is one.
+/// Returns the first requirement that the host does not meet.
 pub async fn check() -> Result<(), Lack> {
     if matches!(Command::new("nft").arg("--version").stdout(Stdio::null()).status(), Err(error) if error.kind() == ErrorKind::NotFound) {
         return Err(Lack { what: "the program `nft`".to_owned(), fix: distribution::fixes().nftables });
     }
     let kernel = |what: &str, error: NetworkError| Lack { what: format!("{what} ({error})"), fix: distribution::fixes().kernel };
-    nft::check(RULES).await.map_err(|error| kernel("nftables with address translation in its kernel", error))?;
-    // In a namespace that goes with the socket.
+    nft::check(RULES).await.map_err(|error| kernel("kernel support for nftables with NAT", error))?;
+    // The interfaces are created in a namespace that disappears with the socket.
     let inside = namespace::nameless(RouteSocket::open).await.map_err(|error| kernel("network namespaces", error))?;
     let links: [(&str, LinkMessage); 2] = [
-        ("`veth` links in its kernel", LinkVeth::new("one", "other").build()),
-        ("`vxlan` links in its kernel", LinkVxlan::new("overlay", VNI).port(4789).build()),
+        ("kernel support for `veth` interfaces", LinkVeth::new("one", "other").build()),
+        ("kernel support for `vxlan` interfaces", LinkVxlan::new("overlay", VNI).port(4789).build()),
     ];
     for (what, link) in links {
-        inside.tell("making one", NewLink(link)).map_err(|error| kernel(what, error))?;
+        inside.tell("creating a test interface", NewLink(link)).map_err(|error| kernel(what, error))?;
     }
     Ok(())
 }

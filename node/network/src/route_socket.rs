@@ -1,5 +1,7 @@
-//! Changes of links, addresses and routes, for a thread that may wait: the kernel has one lock for those of all namespaces, and holds it for long
-//! while containers end. What is read, and what belongs to no container, goes through `rtnetlink`.
+//! A blocking rtnetlink socket for changing the interfaces, addresses and routes of containers. It
+//! must be used on a thread that may block, because the kernel has one lock for all namespaces and
+//! holds it for a long time while containers are destroyed. Reads and host-wide changes use
+//! `rtnetlink` instead.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -10,16 +12,17 @@ use rtnetlink::sys::protocols::NETLINK_ROUTE;
 
 use crate::{NetworkError, netfilter};
 
-/// A socket. It stays in the namespace where it was opened, and keeps that alive.
+/// An rtnetlink socket. It belongs to the namespace in which it was opened and keeps that namespace
+/// alive.
 pub(crate) struct RouteSocket(Mutex<Socket>);
 
 impl RouteSocket {
-    /// Opens one in the namespace of the calling thread.
+    /// Opens a socket in the calling thread's namespace.
     pub(crate) fn open() -> Result<Self, NetworkError> {
-        Ok(Self(Mutex::new(Socket::new(NETLINK_ROUTE).map_err(NetworkError::kernel("opening netlink"))?)))
+        Ok(Self(Mutex::new(Socket::new(NETLINK_ROUTE).map_err(NetworkError::kernel("opening a netlink socket"))?)))
     }
 
-    /// Has the kernel carry a change out. An address, a neighbour or a route that is there already is replaced.
+    /// Applies a change. An existing address, neighbor entry or route is replaced.
     pub(crate) fn tell(&self, step: &'static str, change: RouteNetlinkMessage) -> Result<(), NetworkError> {
         let mut message = NetlinkMessage::from(change);
         message.header.flags = NLM_F_REQUEST | NLM_F_CREATE | NLM_F_REPLACE;
@@ -31,9 +34,9 @@ impl RouteSocket {
         netfilter::refusal(&socket).map_or(Ok(()), |errno| Err(NetworkError::kernel(step)(errno)))
     }
 
-    /// The number of a link.
+    /// Returns the index of an interface.
     pub(crate) fn index(&self, link: &str) -> Result<u32, NetworkError> {
         let socket = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        rustix::net::netdevice::name_to_index(&*socket, link).map_err(NetworkError::kernel("finding a link"))
+        rustix::net::netdevice::name_to_index(&*socket, link).map_err(NetworkError::kernel("looking up an interface"))
     }
 }

@@ -1,7 +1,10 @@
-//! The nftables table of a host, as plain data: what it should be, its text, and the way from one to another. Pure.
+//! A pure model of a host's nftables table: the desired table, its text, and the changes from one
+//! table to another.
 //!
-//! One table of our own; no rule of others is touched. `desired` makes it from the view, `change` finds the smallest transaction,
-//! `draft` makes again only what changed. A whole table is text for `nft`; a change is a `batch` for the kernel.
+//! The daemon owns a single table and touches no other rules. `desired` builds the table from the
+//! view, `change` computes the smallest transaction, and `draft` regenerates only the parts that
+//! changed. A whole table is passed to `nft` as text, and an incremental change is sent to the
+//! kernel as a netlink `batch`.
 
 mod base;
 pub(crate) mod batch;
@@ -21,25 +24,25 @@ pub use draft::{Basis, Draft};
 pub use element::{Key, Value};
 pub use rule::{Action, Condition, Lot, Rule, Target};
 
-/// A table. The same wishes give the same table, whatever their order.
+/// An nftables table. The same inputs produce the same table, regardless of their order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Ruleset {
-    /// Its name.
+    /// The table name.
     pub table: String,
-    /// The chains that hooks call: they depend on what the node is alone.
+    /// The text of the base chains, which depend only on the node's identity.
     pub base: String,
-    /// Its sets and maps, by name.
+    /// The sets and maps, by name.
     pub sets: BTreeMap<String, Set>,
-    /// The rules of its other chains, by name.
+    /// The rules of the regular chains, by name.
     pub chains: BTreeMap<String, Vec<Rule>>,
 }
 
 /// A set or a map.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Set {
-    /// `set` or `map`, and its type.
+    /// The declaration of the set or map.
     pub kind: SetKind,
-    /// Its elements; with a value each when it is a map.
+    /// The elements. In a map, each has a value.
     pub elements: BTreeMap<Key, Option<Value>>,
 }
 
@@ -48,14 +51,14 @@ pub struct Set {
 pub struct SetKind {
     /// `set` or `map`.
     pub word: &'static str,
-    /// What it is made of: `type` or `typeof` and the rest.
+    /// The type declaration, starting with `type` or `typeof`.
     pub of: &'static str,
-    /// Whether its keys are subnets.
+    /// Whether the keys are subnets.
     pub intervals: bool,
 }
 
 impl Ruleset {
-    /// The whole document for `nft -f`: replaces the table in one transaction.
+    /// Returns the document for `nft -f` that replaces the table in one transaction.
     #[must_use]
     pub fn document(&self) -> String {
         let table = &self.table;
@@ -87,7 +90,7 @@ impl Ruleset {
     }
 }
 
-/// Elements as `nft` reads them, in the order of their text.
+/// Formats elements for `nft`, sorted by their text.
 fn elements(elements: &BTreeMap<Key, Option<Value>>) -> String {
     let one = |(key, value): (&Key, &Option<Value>)| value.as_ref().map_or_else(|| key.to_string(), |value| format!("{key} : {value}"));
     let mut texts: Vec<String> = elements.iter().map(one).collect();

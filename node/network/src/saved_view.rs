@@ -1,5 +1,6 @@
-//! The last view on disk, so that a daemon that starts again keeps its containers' traffic right before it has spoken with a manager.
-//! Not synced: after a crash of the machine no container runs that would need it.
+//! Persists the last network view, so that a restarted daemon routes its containers' traffic
+//! correctly before it reaches a manager. The file is not synced, because no container that would
+//! need it survives a crash of the host.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -11,13 +12,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::NetworkError;
 
-/// The file.
+/// The file that stores a view.
 #[derive(Debug)]
 pub(crate) struct SavedView {
     path: PathBuf,
 }
 
-/// What it holds.
+/// The contents of the file.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Saved {
     /// The version of the view.
@@ -33,12 +34,12 @@ impl SavedView {
         Self { path: dir.join("view") }
     }
 
-    /// The file for what a host has for itself.
+    /// Returns the file that stores the host-local networks.
     pub(crate) fn local_in(dir: &Path) -> Self {
         Self { path: dir.join("local") }
     }
 
-    /// What was saved; nothing when there is none or it cannot be read.
+    /// Loads the saved view, or an empty one if the file is missing or unreadable.
     pub(crate) fn load(&self) -> Saved {
         fs::read(&self.path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
     }

@@ -1,8 +1,10 @@
-//! Which other hosts do not answer, and what the view is without them. Pure.
+//! Tracks which peers do not reply to pings and removes their endpoints from the view. The code is
+//! pure.
 //!
-//! The managers take a lost host out of the views. Where they cannot, since most of them are lost too, each host leaves out by itself what
-//! it does not reach, and takes it back when it answers. A host that never answered may have a firewall in the way: its silence says
-//! nothing.
+//! The managers normally remove a lost host from the views. When they cannot because they have lost
+//! quorum, each host excludes the peers that it cannot reach, and includes them again when they
+//! reply. A peer that has never replied is not excluded, because a firewall may be blocking the
+//! pings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -12,28 +14,30 @@ use cluster_types::{PeerView, ServiceView, ViewItem, ViewItems};
 
 use crate::rules::desired::own;
 
-/// So many questions in a row without an answer are silence: one may be lost.
+/// The number of consecutive missed replies after which a peer is unreachable. A single packet may
+/// be lost.
 const MISSED: u8 = 2;
-/// So often one is asked that never answered.
+/// The number of pings sent to a peer that has never replied.
 const TRIES: u8 = 5;
 
-/// What is known of other hosts, by their own addresses in the overlay.
+/// The ping history of each peer, by overlay address.
 #[derive(Debug, Default)]
 pub(crate) struct Silence {
     heard: BTreeMap<Ipv4Addr, Heard>,
 }
 
-/// What is known of one.
+/// The ping history of one peer.
 #[derive(Debug, Default)]
 struct Heard {
-    /// Whether it ever answered.
+    /// Whether the peer has ever replied.
     once: bool,
-    /// Questions without an answer since.
+    /// The number of consecutive missed replies.
     missed: u8,
 }
 
 impl Silence {
-    /// Whom to ask: at first everybody, then nobody as long as the managers are there.
+    /// Returns the peers to ping. Every peer is pinged initially, and after that only while the
+    /// node is disconnected from the managers.
     pub(crate) fn whom_to_ask(&mut self, view: &ViewItems, is_alone: bool) -> BTreeSet<Ipv4Addr> {
         let all: BTreeSet<Ipv4Addr> = peers(view).map(|(address, _)| address).collect();
         self.heard.retain(|address, _| all.contains(address));
@@ -41,7 +45,8 @@ impl Silence {
         all.into_iter().filter(|address| self.heard.get(address).is_none_or(is_asked)).collect()
     }
 
-    /// Takes the answers of those who were asked. Managers that are there know better than they.
+    /// Records the replies of the pinged peers. While the managers are connected, their view takes
+    /// precedence and missed replies are discarded.
     pub(crate) fn hear(&mut self, asked: &BTreeSet<Ipv4Addr>, answered: &BTreeSet<Ipv4Addr>, is_alone: bool) {
         for address in asked {
             let heard = self.heard.entry(*address).or_default();
@@ -55,7 +60,8 @@ impl Silence {
         }
     }
 
-    /// The view without endpoints on silent hosts; but where a service has no others in a network, these stay.
+    /// Returns the view without the endpoints on unreachable peers. They are kept if a service has
+    /// no other endpoints in that network.
     pub(crate) fn leave_out(&self, view: &Arc<ViewItems>) -> Arc<ViewItems> {
         let is_silent = |address: &Ipv4Addr| self.heard.get(address).is_some_and(|heard| heard.once && heard.missed >= MISSED);
         let silent: Vec<&PeerView> = peers(view).filter(|(address, _)| is_silent(address)).map(|(_, peer)| peer).collect();
@@ -72,7 +78,7 @@ impl Silence {
     }
 }
 
-/// A service without its endpoints on some hosts. None when that changes nothing.
+/// Returns a service without its endpoints on the given peers, or `None` if that changes nothing.
 fn reduced(service: &ServiceView, silent: &[&PeerView]) -> Option<ServiceView> {
     let mut less = service.clone();
     for network in &mut less.networks {

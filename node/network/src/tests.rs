@@ -1,3 +1,3 @@
-//! What tests of several modules share.
+//! Test support shared by several modules.
 
 pub(crate) mod lab;

@@ -1,5 +1,6 @@
-//! Connects: from one container to another, directly and through services' addresses, one after the other in turn, so that whatever else
-//! the machine does meets both; and from outside through a published port.
+//! Measures TCP connect times between containers, both directly and through service VIPs, and from
+//! outside the host through a published port. Direct and VIP connections alternate so that
+//! background load affects both equally.
 
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -14,10 +15,10 @@ use super::services::{self, BACKENDS, PUBLISHED, TARGET};
 use super::stage::{HOST, Stage};
 use crate::NetworkError;
 
-/// Connects of each kind in one go; then the next kind's thread has its turn.
+/// The number of connections of each kind in one batch.
 const ROUND: usize = 50;
 
-/// What connects took.
+/// The measured connect times.
 #[derive(Debug, Default)]
 pub(super) struct Times {
     pub(super) direct: Vec<Duration>,
@@ -25,7 +26,7 @@ pub(super) struct Times {
     pub(super) published: Vec<Duration>,
 }
 
-/// Measures them all.
+/// Measures all kinds of connections.
 pub(super) async fn measure(stage: &Stage, plan: Plan) -> Result<Times, NetworkError> {
     for backend in &stage.backends {
         serve(backend).await?;
@@ -43,15 +44,15 @@ pub(super) async fn measure(stage: &Stage, plan: Plan) -> Result<Times, NetworkE
     Ok(times)
 }
 
-/// A backend's own address, and a service's that leads to one.
+/// Returns the address of a backend and the VIP of a service.
 fn pair(number: usize, plan: Plan) -> [SocketAddr; 2] {
     let number = u32::try_from(number).unwrap_or_default();
-    // Prime, so that all services are met before one is met again.
+    // The multiplier is prime so that every service is used once before any is repeated.
     let service = number.wrapping_mul(7919) % plan.services.max(1);
     [(services::container(number % BACKENDS), TARGET).into(), (services::vip(service), TARGET).into()]
 }
 
-/// Accepts in a namespace until the runtime ends.
+/// Accepts connections in a network namespace until the runtime shuts down.
 async fn serve(netns: &Path) -> Result<(), NetworkError> {
     let step = "listening in a container";
     let listener = inside(netns.to_owned(), move || {
@@ -64,7 +65,7 @@ async fn serve(netns: &Path) -> Result<(), NetworkError> {
     Ok(())
 }
 
-/// Connects from a namespace, one after the other, and closes each at once.
+/// Connects from a network namespace to each target in turn, closing each connection immediately.
 async fn connect(netns: PathBuf, targets: Vec<SocketAddr>) -> Result<Vec<Duration>, NetworkError> {
     let one = |target: &SocketAddr| {
         let begun = Instant::now();
@@ -74,7 +75,7 @@ async fn connect(netns: PathBuf, targets: Vec<SocketAddr>) -> Result<Vec<Duratio
     inside(netns, move || targets.iter().map(one).collect()).await
 }
 
-/// Does something on a thread in a namespace.
+/// Runs `work` on a new thread in a network namespace.
 async fn inside<T: Send + 'static>(netns: PathBuf, work: impl FnOnce() -> std::io::Result<T> + Send + 'static) -> Result<T, NetworkError> {
     let step = "connecting in a container";
     let (done, result) = tokio::sync::oneshot::channel();

@@ -1,4 +1,5 @@
-//! The views of the measured host: services whose endpoints are the few real backends, and changes of one service. Pure.
+//! Pure functions that build the benchmark's network views: many services that share a few real
+//! backends, and changes to a single service.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -10,28 +11,28 @@ use cluster_types::{
 
 use super::Plan;
 
-/// Containers that answer.
+/// The number of backend containers.
 pub(super) const BACKENDS: u32 = 8;
-/// Their port.
+/// The port on which the backends listen.
 pub(super) const TARGET: u16 = 80;
 /// The published port of the first service.
 pub(super) const PUBLISHED: u16 = 8080;
-/// The first of the ports that are published one after the other.
+/// The first of the ports that are published one by one during the benchmark.
 const FURTHER: u16 = 20_000;
-/// Where the containers' addresses begin in the network: far behind those of the services.
+/// The offset of the containers' addresses in the subnet, well above the VIPs.
 const CONTAINERS: u32 = 0x3_0000;
 
-/// The default network.
+/// Returns the subnet of the default network.
 pub(super) fn subnet() -> Subnet {
     NetworkPool::standard().default_network().unwrap_or_else(|| NetworkPool::standard().pool)
 }
 
-/// The address of a container: the backends from 0, then the client.
+/// Returns the address of a container. The backends are numbered from 0, followed by the client.
 pub(super) fn container(number: u32) -> Ipv4Addr {
     address(CONTAINERS + 1 + number)
 }
 
-/// The address of a service.
+/// Returns the VIP of a service.
 pub(super) fn vip(service: u32) -> Ipv4Addr {
     address(1 + service)
 }
@@ -40,7 +41,7 @@ fn address(number: u32) -> Ipv4Addr {
     subnet().address(u64::from(number)).unwrap_or(Ipv4Addr::UNSPECIFIED)
 }
 
-/// What a host without services knows.
+/// Returns a view without services.
 pub(super) fn bare() -> ViewItems {
     let own = ViewItem::Own(OwnView { node: NodeId::from_bits(1), number: 1, pool: NetworkPool::standard() });
     let network = NetworkView {
@@ -54,7 +55,7 @@ pub(super) fn bare() -> ViewItems {
     [own, ViewItem::Network(network)].into_iter().map(|item| (item.key(), Arc::new(item))).collect()
 }
 
-/// What it knows with all services.
+/// Returns a view with all services.
 pub(super) fn view(plan: Plan) -> ViewItems {
     let mut view = bare();
     for number in 0..plan.services {
@@ -63,7 +64,7 @@ pub(super) fn view(plan: Plan) -> ViewItems {
     view
 }
 
-/// One endpoint of one service becomes the backend after its last.
+/// Replaces one endpoint of one service with another backend.
 pub(super) fn change_endpoint(view: &mut ViewItems, plan: Plan, number: u16) {
     change(view, plan, number, |service| {
         if let Some(first) = service.networks.first_mut().and_then(|network| network.endpoints.first_mut()) {
@@ -72,13 +73,14 @@ pub(super) fn change_endpoint(view: &mut ViewItems, plan: Plan, number: u16) {
     });
 }
 
-/// One service gets a published port.
+/// Adds a published port to one service.
 pub(super) fn publish_one_more(view: &mut ViewItems, plan: Plan, number: u16) {
     change(view, plan, number, |service| service.ports.push(port(FURTHER + number)));
 }
 
 fn change(view: &mut ViewItems, plan: Plan, number: u16, how: impl FnOnce(&mut ServiceView)) {
-    // Far apart, so that not always the same corner of maps and lists is met.
+    // The changed services are spread out so that different parts of the maps and lists are
+    // exercised.
     let service = u32::from(number) * 7919 % plan.services.max(1);
     if let Some(ViewItem::Service(service)) = view.get(&ViewKey::Service(id(service))).map(|item| &**item) {
         let mut service = service.clone();
@@ -105,7 +107,7 @@ fn service(number: u32, plan: Plan) -> ServiceView {
     }
 }
 
-/// The endpoint of a service at a place of its list.
+/// Returns the endpoint at index `at` of a service.
 fn backend(service: u32, at: usize) -> EndpointView {
     let number = service.wrapping_add(u32::try_from(at).unwrap_or_default()) % BACKENDS;
     EndpointView { address: container(number), hostname: format!("service-{service}.{}", at + 1), replica: None }

@@ -1,4 +1,5 @@
-//! Where it is measured: a namespace as the host, with containers attached to its network, and one as the world outside.
+//! The benchmark's testbed: one network namespace that acts as the host, with containers attached,
+//! and another that acts as an external client.
 
 use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd as _;
@@ -14,34 +15,35 @@ use super::services;
 use crate::fabric::kernel::link_index;
 use crate::{HostNetwork, NetworkConfig, NetworkError, link, namespace};
 
-/// The host, as others reach it.
+/// The host's external address.
 pub(super) const HOST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
-/// A machine beside it.
+/// The address of the external client.
 const OUTSIDE: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 9);
 const INTERFACE: &str = "eth0";
 const MTU: u32 = 1500;
 
-/// What is there.
+/// The host network and the namespaces of the benchmark.
 pub(super) struct Stage {
     pub(super) network: HostNetwork,
-    /// Namespaces of the containers that answer.
+    /// The namespaces of the backend containers.
     pub(super) backends: Vec<PathBuf>,
-    /// Namespace of the container that asks.
+    /// The namespace of the client container.
     pub(super) client: PathBuf,
-    /// Namespace of the machine beside the host.
+    /// The namespace of the external client.
     pub(super) outside: PathBuf,
 }
 
-/// Takes the calling thread into new namespaces, with a directory for temporary files that nobody else sees.
+/// Moves the calling thread into new mount and network namespaces with a private temporary
+/// directory.
 pub(super) fn leave_the_machine() -> Result<(), NetworkError> {
-    let (step, none) = ("making namespaces (this needs root)", None::<&str>);
+    let (step, none) = ("creating namespaces (requires root)", None::<&str>);
     unshare(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWNET).map_err(NetworkError::kernel(step))?;
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none).map_err(NetworkError::kernel(step))?;
     mount(Some("tmpfs"), &std::env::temp_dir(), Some("tmpfs"), MsFlags::empty(), none).map_err(NetworkError::kernel(step))
 }
 
 impl Stage {
-    /// Makes it, in the namespaces of the calling thread.
+    /// Creates the testbed in the namespaces of the calling thread.
     pub(super) async fn open() -> Result<Self, NetworkError> {
         let dir = std::env::temp_dir();
         let outside = dir.join("outside");
@@ -63,9 +65,9 @@ async fn attach(network: &HostNetwork, number: u32) -> Result<PathBuf, NetworkEr
     Ok(network.attach(TaskId::from_bits(u128::from(number) + 1), &[has], &[], &[]).await?.netns)
 }
 
-/// A machine that has the host as its router.
+/// Creates the namespace of an external client that uses the host as its gateway.
 async fn make_outside(path: &std::path::Path) -> Result<(), NetworkError> {
-    let step = "making the machine beside the host";
+    let step = "creating the external client's namespace";
     let host = std::fs::File::open("/proc/thread-self/ns/net").map_err(NetworkError::file(step))?;
     let inside = namespace::create(path.to_owned(), move || link::plug(INTERFACE, MTU, host.as_raw_fd())).await?;
     link::give(&inside, MTU, &[TaskAddress { network: DEFAULT_NETWORK, address: OUTSIDE }], &[])?;

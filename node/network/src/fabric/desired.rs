@@ -1,4 +1,4 @@
-//! What the kernel should have, from the view and from the containers on this host.
+//! Computes the desired kernel state from the network view and the containers on this host.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -9,7 +9,7 @@ use super::{Device, Entry, Fabric, Policy, Target};
 use crate::places::{LOCAL_TABLE, MAIN_TABLE, OVERHEAD, Places, node_mac};
 use crate::rules::desired::{own, ranges};
 
-/// How a host meets the others.
+/// A host's connection to the underlay network.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Underlay {
     /// The address at which the other hosts reach it.
@@ -18,11 +18,12 @@ pub struct Underlay {
     pub local: Ipv4Addr,
     /// The interface that has the local address.
     pub interface: String,
-    /// The largest packet there.
+    /// The MTU of that interface.
     pub mtu: u32,
 }
 
-/// What the kernel should have. `containers` are the addresses of containers with the link that leads to each.
+/// Returns the desired kernel state. `containers` maps each container address to the name of its
+/// veth interface.
 #[must_use]
 pub fn desired(places: &Places, view: &ViewItems, underlay: Option<&Underlay>, containers: &BTreeMap<Ipv4Addr, String>) -> Fabric {
     let mut entries: BTreeSet<Entry> = containers
@@ -50,7 +51,8 @@ pub fn desired(places: &Places, view: &ViewItems, underlay: Option<&Underlay>, c
     Fabric { device, entries }
 }
 
-/// Docker's users find the host at the first address of a network that it has for itself. No link has that address: a route makes it the host's.
+/// Returns a local route for the first address of a host-local network, where Docker users expect
+/// to reach the host. No interface has that address.
 pub(crate) fn gateway(network: &ViewItem) -> Option<Entry> {
     let ViewItem::Network(network) = network else { return None };
     Some(Entry::Route { table: LOCAL_TABLE, destination: host(network.subnet.address(1)?), target: Target::Host })
@@ -70,12 +72,12 @@ fn add_peer(entries: &mut BTreeSet<Entry>, places: &Places, own: &OwnView, range
     entries.extend(ranges.iter().map(|from| Entry::Policy(Policy::Return { from: *from, number: peer.number })));
 }
 
-/// One address as a subnet.
+/// Returns the /32 subnet of an address.
 pub(crate) fn host(address: Ipv4Addr) -> Subnet {
     Subnet::around(address, 32).unwrap_or_else(everywhere)
 }
 
-/// Every address.
+/// Returns `0.0.0.0/0`.
 pub(crate) fn everywhere() -> Subnet {
-    Subnet::around(Ipv4Addr::UNSPECIFIED, 0).unwrap_or_else(|| unreachable!("0 is a prefix"))
+    Subnet::around(Ipv4Addr::UNSPECIFIED, 0).unwrap_or_else(|| unreachable!("0 is a valid prefix length"))
 }

@@ -1,4 +1,4 @@
-//! The difference of what is and what should be, as operations in the order to carry them out.
+//! Computes the ordered operations that turn the actual kernel state into the desired state.
 
 use std::collections::BTreeSet;
 
@@ -7,26 +7,27 @@ use cluster_types::Subnet;
 use super::{Entry, Policy, Target};
 use crate::places::Mac;
 
-/// One step.
+/// One change to the kernel's tables.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Operation {
-    /// Add it; one with the same key is replaced.
+    /// Adds an entry, replacing any entry with the same key.
     Put(Entry),
-    /// Take it away.
+    /// Removes an entry.
     Remove(Entry),
 }
 
-/// What the kernel tells entries of a table apart by: it has one for each.
+/// The key by which the kernel identifies an entry. There is at most one entry per key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
     Tunnel(Mac),
     Neighbour(std::net::Ipv4Addr),
-    /// Routes that refuse have a metric of their own, and so a key of their own.
+    /// Unreachable routes have their own metric and therefore a separate key.
     Route(u32, Subnet, bool),
     Policy(Policy),
 }
 
-/// The way from `old` to `new`. New things come first, so that nothing that stays is ever missing; then old things go, last made first.
+/// Returns the operations that turn `old` into `new`. Additions come first, so that an entry that
+/// stays is never missing. Removals follow in reverse creation order.
 #[must_use]
 pub fn difference(old: &BTreeSet<Entry>, new: &BTreeSet<Entry>) -> Vec<Operation> {
     let kept: BTreeSet<Key> = new.iter().map(key).collect();
@@ -45,7 +46,7 @@ fn key(entry: &Entry) -> Key {
 }
 
 impl Operation {
-    /// What it is about, for people.
+    /// Returns the kind of entry, for messages.
     #[must_use]
     pub fn noun(&self) -> &'static str {
         let (Self::Put(entry) | Self::Remove(entry)) = self;

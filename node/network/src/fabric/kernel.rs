@@ -1,6 +1,7 @@
-//! Reads from the kernel what it has of ours, and carries operations out, over rtnetlink.
+//! Reads the managed kernel state and applies operations to it over rtnetlink.
 //!
-//! What is ours is told by the route protocol, the names of links, the numbers of tables and the priorities: nothing else is ever touched.
+//! Managed objects are identified by their route protocol, interface name, table ID or rule
+//! priority. Nothing else is ever modified.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -19,42 +20,42 @@ use crate::{NetworkError, sysctl};
 pub(crate) mod entry;
 mod read;
 
-/// Marks routes and policy rules as ours.
+/// The protocol number that marks routes and policy rules as managed by this crate.
 pub(crate) const PROTOCOL: RouteProtocol = RouteProtocol::Other(67);
-/// How many requests are under way at once.
+/// The maximum number of netlink requests in flight.
 const AT_ONCE: usize = 64;
 
-/// What the kernel has.
+/// A snapshot of the kernel's network state.
 #[derive(Debug, Default)]
 pub(crate) struct Seen {
-    /// Of ours.
+    /// The state that this crate manages.
     pub(crate) fabric: Fabric,
-    /// Every link of the host, by name.
+    /// All interfaces of the host, by name.
     pub(crate) links: BTreeMap<String, Link>,
-    /// Every IPv4 address of the host with its link's number.
+    /// All IPv4 addresses of the host, each with its interface index.
     addresses: Vec<(Ipv4Addr, u32)>,
 }
 
-/// A link.
+/// A network interface.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Link {
-    /// Its number.
+    /// The interface index.
     pub(crate) index: u32,
-    /// Its largest packet.
+    /// The MTU.
     pub(crate) mtu: u32,
-    /// Whether it is up.
+    /// Whether the interface is up.
     pub(crate) up: bool,
 }
 
 impl Seen {
-    /// The interface of an address.
+    /// Returns the underlay of the interface that has `address`.
     pub(crate) fn underlay(&self, address: Ipv4Addr) -> Option<Underlay> {
         let (_, index) = self.addresses.iter().find(|(has, _)| *has == address)?;
         let (interface, link) = self.links.iter().find(|(_, link)| link.index == *index)?;
         Some(Underlay { address, local: address, interface: interface.clone(), mtu: link.mtu })
     }
 
-    /// Whether some link of the host has the address.
+    /// Returns whether any interface of the host has the address.
     pub(crate) fn has_address(&self, address: Ipv4Addr) -> bool {
         self.addresses.iter().any(|(has, _)| *has == address)
     }
@@ -82,7 +83,8 @@ pub(crate) async fn route_to(handle: &Handle, destination: Ipv4Addr) -> Option<C
     Some(route)
 }
 
-/// The underlay of a host whose advertised `address` is on no interface: the interface of the route to that address, or else to `peer`.
+/// The underlay of a host whose advertised `address` is on no interface: the interface of the route
+/// to that address, or else to `peer`.
 pub(crate) async fn underlay_behind_nat(handle: &Handle, seen: &Seen, address: Ipv4Addr, peer: Option<Ipv4Addr>) -> Option<Underlay> {
     for destination in [Some(address), peer].into_iter().flatten() {
         if let Some(local) = route_to(handle, destination).await.and_then(|route| seen.underlay(route.source?)) {
@@ -92,9 +94,9 @@ pub(crate) async fn underlay_behind_nat(handle: &Handle, seen: &Seen, address: I
     None
 }
 
-/// Links and addresses alone.
+/// Reads only the interfaces and addresses.
 pub(crate) async fn see_links(handle: &Handle, places: &Places) -> Result<Seen, NetworkError> {
-    let step = "reading the links";
+    let step = "listing network interfaces";
     let mut seen = Seen::default();
     let mut links = handle.link().get().execute();
     while let Some(link) = links.try_next().await.map_err(NetworkError::kernel(step))? {
@@ -116,7 +118,7 @@ pub(crate) async fn see_links(handle: &Handle, places: &Places) -> Result<Seen, 
     Ok(seen)
 }
 
-/// Everything that the kernel has of ours.
+/// Reads all managed kernel state.
 pub(crate) async fn see(handle: &Handle, places: &Places) -> Result<Seen, NetworkError> {
     let mut seen = see_links(handle, places).await?;
     let device = seen.links.get(&places.device).map(|link| link.index);
@@ -131,9 +133,10 @@ pub(crate) async fn see(handle: &Handle, places: &Places) -> Result<Seen, Networ
     Ok(seen)
 }
 
-/// Makes the device as it should be. Says whether it is a new one, which has nothing of what an old one had.
+/// Creates, updates or removes the VXLAN device to match `wanted`. Returns whether the device was
+/// replaced or removed, which drops its entries.
 pub(crate) async fn settle_device(handle: &Handle, places: &Places, seen: &Seen, wanted: Option<&Device>) -> Result<bool, NetworkError> {
-    let step = "making the overlay's device";
+    let step = "configuring the VXLAN device";
     let index = seen.links.get(&places.device).map(|link| link.index);
     let has = seen.fabric.device.as_ref();
     if has == wanted {
@@ -164,20 +167,20 @@ pub(crate) async fn settle_device(handle: &Handle, places: &Places, seen: &Seen,
     Ok(!keep)
 }
 
-/// Gives a link an address, unless it has it. With the scope of the host, the kernel does not take it as the source of the host's own
-/// packets to others.
+/// Adds an address to an interface if it is missing. With host scope, the kernel does not use it as
+/// the source address of the host's outgoing packets.
 pub(crate) async fn add_address(handle: &Handle, index: u32, address: Ipv4Addr, scope: AddressScope) -> Result<(), NetworkError> {
     let mut request = handle.address().add(index, IpAddr::V4(address), 32).replace();
     request.message_mut().header.scope = scope;
-    request.execute().await.map_err(NetworkError::kernel("giving a link its address"))
+    request.execute().await.map_err(NetworkError::kernel("adding an address to an interface"))
 }
 
-/// Gives the host's loopback interface the resolver's address.
+/// Adds the DNS server's address to the host's loopback interface.
 pub(crate) async fn add_resolver(handle: &Handle) -> Result<(), NetworkError> {
     add_address(handle, link_index(handle, "lo").await?, RESOLVER, AddressScope::Host).await
 }
 
-/// Takes an address from a link; nothing happens when it has gone.
+/// Removes an address from an interface. Does nothing if it is already gone.
 pub(crate) async fn remove_address(handle: &Handle, index: u32, address: Ipv4Addr) {
     let mut message = AddressMessage::default();
     message.header.family = AddressFamily::Inet;
@@ -185,25 +188,27 @@ pub(crate) async fn remove_address(handle: &Handle, index: u32, address: Ipv4Add
     message.header.index = index;
     message.attributes.push(AddressAttribute::Local(IpAddr::V4(address)));
     if let Err(error) = handle.address().del(message).execute().await {
-        tracing::debug!(%error, %address, "an address had gone already");
+        tracing::debug!(%error, %address, "failed to remove an address; assuming it is already gone");
     }
 }
 
-/// The number of a link.
+/// Returns the index of an interface.
 pub(crate) async fn link_index(handle: &Handle, name: &str) -> Result<u32, NetworkError> {
-    let step = "finding a link";
+    let step = "looking up an interface";
     let found = handle.link().get().match_name(name).execute().try_next().await.map_err(NetworkError::kernel(step))?;
-    found.map(|link| link.header.index).ok_or_else(|| NetworkError::kernel(step)(format!("{name} is missing")))
+    found.map(|link| link.header.index).ok_or_else(|| NetworkError::kernel(step)(format!("{name} does not exist")))
 }
 
-/// Carries operations out, all that can be; the first error is told. Puts come before removals, each kind many at once.
+/// Applies all operations, continuing after errors, and returns the first error. Additions run
+/// before removals, and most of them run concurrently.
 pub(crate) async fn carry_out(handle: &Handle, places: &Places, operations: &[Operation]) -> Result<(), NetworkError> {
     if operations.is_empty() {
         return Ok(());
     }
     let entry = entry::Writer { handle, places, device: link_index(handle, &places.device).await.ok() };
     let mut failed = Ok(());
-    // Puts of one kind do not need each other, but policy rules need their end and come last.
+    // Additions are independent of each other, except for policy rules, which need their goto
+    // target and are added last, in order.
     let is_policy = |operation: &&Operation| matches!(operation, Operation::Put(Entry::Policy(_)));
     let (policies, others): (Vec<_>, Vec<_>) = operations.iter().filter(|step| matches!(step, Operation::Put(_))).partition(is_policy);
     let mut under_way = FuturesUnordered::new();

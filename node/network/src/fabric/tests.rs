@@ -1,4 +1,4 @@
-//! What a small view wants of the kernel, and that differences lead there.
+//! Tests of the desired kernel state for a small view, and of the operations that lead to it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -89,12 +89,12 @@ fn entry() -> impl Strategy<Value = Entry> {
     ]
 }
 
-/// A set of entries with one for each key, as a kernel has it.
+/// Generates a set with one entry per key, as in the kernel.
 fn entries() -> impl Strategy<Value = BTreeMap<String, Entry>> {
     btree_set(entry(), 0..12).prop_map(|set| set.into_iter().map(|entry| (name(&entry), entry)).collect())
 }
 
-/// What the kernel finds an entry by.
+/// Returns the key by which the kernel identifies an entry.
 fn name(entry: &Entry) -> String {
     match entry {
         Entry::Tunnel { mac, .. } => format!("{mac:?}"),
@@ -114,7 +114,7 @@ proptest! {
                 Operation::Put(entry) => drop(kernel.insert(name(&entry), entry)),
                 Operation::Remove(entry) => prop_assert_eq!(kernel.remove(&name(&entry)), Some(entry)),
             }
-            // What is in both is never missing.
+            // A key that is in both sets is never missing.
             prop_assert!(old.keys().filter(|key| new.contains_key(*key)).all(|key| kernel.contains_key(key)));
         }
         prop_assert_eq!(set(&kernel), set(&new));

@@ -1,4 +1,5 @@
-//! The rules that another firewall needs for the cluster's interfaces, in the syntax of iptables and of nftables. Pure.
+//! Pure functions that generate the rules that another firewall needs for the cluster's interfaces,
+//! in iptables and nftables syntax.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +22,7 @@ enum Packets {
     All,
     /// Packets of connections that were accepted before.
     Established,
-    /// Packets of connections to a published port or to the address of a service.
+    /// Packets of connections to a published port or a service VIP.
     Translated,
     /// Queries to the cluster's DNS server over this protocol.
     Dns(&'static str),
@@ -29,7 +30,7 @@ enum Packets {
     Ping,
 }
 
-/// One rule.
+/// A rule to add to another firewall.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Allowance<'a> {
     from: Option<&'a str>,
@@ -46,7 +47,7 @@ impl Interfaces {
         Self { tag: tag.to_owned(), containers: format!("{}+", places.links), overlay: places.device, docker }
     }
 
-    /// The rules for a hook, in order.
+    /// Returns the rules for a hook, in order.
     pub(super) fn rules(&self, hook: Hook) -> Vec<Allowance<'_>> {
         let (containers, overlay) = (Some(self.containers.as_str()), Some(self.overlay.as_str()));
         let accept = |from, to, packets| Allowance { from, to, packets, accepts: true };
@@ -76,7 +77,7 @@ impl Interfaces {
 }
 
 impl Allowance<'_> {
-    /// The rule exactly as `iptables-save` prints it, so that the two can be compared.
+    /// Formats the rule exactly as `iptables-save` prints it, so that the two can be compared.
     pub(super) fn iptables(&self) -> String {
         let destination = matches!(self.packets, Packets::Dns(_)).then(|| format!("-d {RESOLVER}/32"));
         let packets = match self.packets {
@@ -90,7 +91,7 @@ impl Allowance<'_> {
         join([destination, from, to, packets], if self.accepts { "-j ACCEPT" } else { "-j DROP" })
     }
 
-    /// The rule for `nft`.
+    /// Formats the rule for `nft`.
     pub(super) fn nftables(&self) -> String {
         let packets = match self.packets {
             Packets::All => None,

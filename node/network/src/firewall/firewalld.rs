@@ -1,5 +1,6 @@
-//! Our zone and policy in firewalld. They are files of its configuration, because firewalld 2.2 and later lets no other process change
-//! its table. firewalld accepts translated connections by itself, so published ports need no rule.
+//! Manages the cluster's zone and policy in firewalld. They are written as configuration files,
+//! because firewalld 2.2 and later does not let other processes change its table. firewalld accepts
+//! DNAT connections by default, so published ports need no rule.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -20,11 +21,13 @@ pub(super) struct Firewalld {
     /// firewalld limits the name of a policy to 18 characters.
     policy: String,
     places: Places,
-    /// The services and ports that were copied from the default zone, as pairs such as `("service", "ssh")`.
+    /// The services and ports that were copied from the default zone, as pairs such as
+    /// `("service", "ssh")`.
     copied: BTreeSet<Opening>,
     /// The digest of firewalld's rules when they were last compared.
     compared: Option<u32>,
-    /// Whether firewalld was reloaded for the files as they are. A second reload would not help.
+    /// Whether firewalld has been reloaded since the files were written. A second reload would not
+    /// help.
     has_reloaded: bool,
 }
 
@@ -36,7 +39,8 @@ impl Firewalld {
         Self { zone, policy, places: Places::of(tag), copied: BTreeSet::new(), compared: None, has_reloaded: false }
     }
 
-    /// Creates or removes the zone and the policy. `chains` are those of a running firewalld. Returns whether anything had to change.
+    /// Creates or removes the zone and the policy. `chains` are those of a running firewalld.
+    /// Returns whether anything had to change.
     pub(super) async fn sync(&mut self, chains: Option<&BTreeSet<String>>, is_wanted: bool) -> Result<bool, NetworkError> {
         let is_loaded = |name: &String| chains.is_some_and(|chains| chains.iter().any(|chain| chain.contains(name.as_str())));
         if !is_wanted {
@@ -52,7 +56,7 @@ impl Firewalld {
         }
         self.compared = None;
         let default_zone = program::run(COMMAND, &["--list-all"], "").await?;
-        // A default zone that accepts everything lets the containers through already.
+        // A default zone that accepts everything already allows container traffic.
         let is_created = is_missing && values(&default_zone, "target").all(|target| target != "ACCEPT");
         if is_created {
             self.create().await?;
@@ -64,7 +68,8 @@ impl Firewalld {
         Ok(is_created)
     }
 
-    /// The files with their contents. The zone comes first, because the policy refers to it.
+    /// Returns the paths and contents of the files. The zone comes first, because the policy refers
+    /// to it.
     fn files(&self) -> [(PathBuf, String); 2] {
         let Self { zone, policy, places: Places { links, device, .. }, .. } = self;
         let [udp, tcp] = ["udp", "tcp"].map(|protocol| {
@@ -86,8 +91,8 @@ impl Firewalld {
         })
     }
 
-    /// Zones and policies can only be added to the permanent configuration, which takes a reload to apply. A file that exists is kept,
-    /// because the operator may have added to it.
+    /// Zones and policies can only be added to the permanent configuration, which takes a reload to
+    /// apply. A file that exists is kept, because the operator may have added to it.
     async fn create(&mut self) -> Result<(), NetworkError> {
         for (path, content) in self.files().into_iter().filter(|(path, _)| !path.exists()) {
             // A partial file would keep firewalld from starting.
@@ -109,8 +114,9 @@ impl Firewalld {
         program::run(COMMAND, &["--reload"], "").await.map(drop)
     }
 
-    /// Without our zone, the containers would be in the default zone. They keep its access to the host, for example to the routes on
-    /// port 443. Services and ports that the operator has added to our zone stay.
+    /// Copies the default zone's services and ports to our zone. Without our zone the containers
+    /// would be in the default zone, so this preserves their access to the host, for example to the
+    /// routes on port 443. Services and ports that the operator has added to our zone are kept.
     async fn copy_openings(&mut self, default_zone: &str) -> Result<(), NetworkError> {
         let zone = format!("--zone={}", self.zone);
         let (wanted, present) = (openings(default_zone), openings(&program::run(COMMAND, &[&zone, "--list-all"], "").await?));
@@ -141,7 +147,7 @@ impl Firewalld {
     }
 }
 
-/// The values of a line such as `services: ssh http` in the output of `--list-all`.
+/// Returns the values of a line such as `services: ssh http` in the output of `--list-all`.
 fn values<'a>(listing: &'a str, key: &'a str) -> impl Iterator<Item = &'a str> {
     listing.lines().filter_map(move |line| line.trim().strip_prefix(key)?.strip_prefix(':')).flat_map(str::split_whitespace)
 }

@@ -1,7 +1,7 @@
-//! Our rules in the `filter` table of iptables, which ufw and Docker use too.
+//! Manages the cluster's rules in the iptables `filter` table, which ufw and Docker also use.
 //!
-//! They are written through `iptables-restore`, also with the nftables back end, because iptables refuses to read a table that contains
-//! native nftables expressions.
+//! The rules are written with `iptables-restore`, even on the nftables back end, because iptables
+//! refuses to read a table that contains native nftables expressions.
 
 use std::fmt::Write as _;
 use std::io::ErrorKind;
@@ -31,7 +31,8 @@ impl Backend {
         }
     }
 
-    /// Reads the `filter` table. Returns `None` if it does not exist, or if iptables is not installed or cannot interpret it.
+    /// Reads the `filter` table. Returns `None` if it does not exist, or if iptables is not
+    /// installed or cannot interpret it.
     pub(super) async fn read(self) -> Result<Option<Table>, NetworkError> {
         // Listing a legacy table would create it.
         let names = || std::fs::read_to_string("/proc/thread-self/net/ip_tables_names").unwrap_or_default();
@@ -67,13 +68,14 @@ impl Backend {
     }
 }
 
-/// The lines for `iptables-restore --noflush`; empty if the table is correct.
+/// Returns the input for `iptables-restore --noflush`, which is empty if the table is up to date.
 pub(super) fn changes(table: &Table, ours: &Interfaces, is_wanted: bool, guards_docker: bool) -> String {
     let mut lines = String::new();
     for (hook, base) in Hook::ALL.into_iter().flat_map(|hook| table.at(hook).map(move |base| (hook, base))) {
         let name = format!("CLUSTER-{}-{}", ours.tag, base.name);
         let (existing, others) = (table.chain(&name), base.rules_except(&name));
-        // The rules stay once they exist, because a firewall accepts everything for a moment while it reloads.
+        // The rules stay once they exist, because a firewall accepts everything for a moment while
+        // it reloads.
         let is_needed = is_wanted && (existing.is_some() || table.drops_by_default(base) || guards_docker && hook == Hook::Forward);
         let rules: Vec<String> = ours.rules(hook).iter().map(Allowance::iptables).collect();
         if is_needed && existing.is_none_or(|chain| !chain.rules.iter().map(|rule| &rule.text).eq(&rules)) {

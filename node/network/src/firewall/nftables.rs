@@ -1,4 +1,5 @@
-//! Our rules in the nftables tables of others, such as the `inet filter` table of `/etc/nftables.conf`.
+//! Manages the cluster's rules in foreign nftables tables, such as the `inet filter` table of
+//! `/etc/nftables.conf`.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -50,18 +51,19 @@ struct ListedRule {
 }
 
 impl ListedChain {
-    /// Its hook, if it filters IPv4 packets.
+    /// Returns the chain's hook if it filters IPv4 packets.
     fn filter_hook(&self) -> Option<Hook> {
         let filters = ["ip", "inet"].contains(&self.family.as_str()) && self.kind.as_deref() == Some("filter");
         Hook::ALL.into_iter().find(|hook| filters && self.hook.as_deref() == Some(hook.name()))
     }
 
-    /// This includes the table with which firewalld drops everything during a reload and in its panic mode.
+    /// This includes the table with which firewalld drops everything during a reload and in its
+    /// panic mode.
     fn is_of_firewalld(&self) -> bool {
         self.table.starts_with("firewalld")
     }
 
-    /// Whether it is a chain that only the table of a daemon of ours has.
+    /// Returns whether this chain identifies its table as that of a cluster daemon.
     fn marks_our_table(&self) -> bool {
         self.table.starts_with(TABLE_PREFIX) && self.name == "martian"
     }
@@ -89,8 +91,9 @@ impl Chains {
         Some(names.collect::<BTreeSet<_>>()).filter(|names| !names.is_empty())
     }
 
-    /// Lists the tables that filter and that no other program manages. `iptables_reads` tells whether iptables can interpret `ip filter`;
-    /// if it cannot, that table was written with `nft`, whatever the names of its chains.
+    /// Lists the filtering tables that no other program manages. `iptables_reads` is true if
+    /// iptables can interpret `ip filter`. If it cannot, that table was written with `nft`,
+    /// regardless of the names of its chains.
     pub(super) async fn foreign_tables(&self, iptables_reads: bool) -> Result<Vec<ForeignTable>, NetworkError> {
         let is_of_iptables = |chain: &ListedChain| chain.is_iptables_builtin() && (iptables_reads || chain.table != "filter");
         let ours: BTreeSet<&String> = self.0.iter().filter(|chain| chain.marks_our_table()).map(|chain| &chain.table).collect();
@@ -117,7 +120,8 @@ impl ForeignTable {
     pub(super) fn parse(name: String, listing: &str, iptables_reads: bool) -> Result<Self, NetworkError> {
         let objects = decode(listing)?.nftables;
         let rules = || objects.iter().filter_map(|object| object.rule.as_ref());
-        // An iptables that we cannot run, such as one in a container, leaves its own kind of expression.
+        // An iptables that we cannot run, such as one in a container, leaves its own kind of
+        // expression.
         let is_of_iptables = iptables_reads || rules().flat_map(|rule| &rule.expr).any(|statement| statement.get("xt").is_some());
         let chain = |listed: &ListedChain| Chain {
             name: listed.name.clone(),
@@ -141,11 +145,12 @@ impl ForeignTable {
         program::run("nft", &["-f", "-"], &changes).await.map(|_| true)
     }
 
-    /// The commands for one hook; empty if it is correct.
+    /// Returns the commands for one hook, which are empty if it is up to date.
     fn changes(&self, hook: Hook, ours: &Interfaces, is_wanted: bool) -> String {
         let (table, name) = (&self.name, format!("cluster-{}-{}", ours.tag, hook.name()));
         let rules: Vec<String> = ours.rules(hook).iter().map(Allowance::nftables).collect();
-        // The versions of nft print rules differently, so the jump carries a digest of the rules for the comparison.
+        // The versions of nft print rules differently, so the jump carries a digest of the rules
+        // for the comparison.
         let comment = format!("managed by cluster, revision {:08x}", hash(&rules.join("\n")));
         let existing = self.table.chain(&name);
         let (mut removals, mut jumps, mut is_correct) = (String::new(), String::new(), true);
@@ -186,7 +191,7 @@ fn decode(listing: &str) -> Result<Listing, NetworkError> {
         .map_err(|error| NetworkError::Firewall { command: "nft --json list".to_owned(), reason: error.to_string() })
 }
 
-/// Whether a name can be written into a command for `nft` or for a shell without quoting.
+/// Returns whether a name can be used in an `nft` or shell command without quoting.
 fn is_identifier(name: &str) -> bool {
     name.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_')
         && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "_-.".contains(letter))

@@ -1,4 +1,4 @@
-//! Runs the command-line programs of other firewalls.
+//! Runs the command-line tools of other firewalls.
 
 use std::io;
 use std::process::{Output, Stdio};
@@ -9,7 +9,8 @@ use tokio::process::Command;
 
 use crate::NetworkError;
 
-/// A reload of firewalld takes many seconds on a slow host.
+/// The timeout of one command. It is long because reloading firewalld takes many seconds on a slow
+/// host.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Runs a program and returns its output, whatever its exit code.
@@ -19,7 +20,8 @@ pub(super) async fn output(program: &str, arguments: &[&str], input: &str) -> io
     let mut child = command.kill_on_drop(true).spawn()?;
     let finished = async {
         if let Some(mut stdin) = child.stdin.take() {
-            // A broken pipe means that the program has exited early. Its exit code and message tell why.
+            // A broken pipe means that the program exited early. Its exit code and message give the
+            // cause.
             let _ = stdin.write_all(input.as_bytes()).await;
         }
         child.wait_with_output().await
@@ -32,7 +34,7 @@ pub(super) async fn run(program: &str, arguments: &[&str], input: &str) -> Resul
     checked(program, arguments, output(program, arguments, input).await)
 }
 
-/// The standard output of a program that succeeded, or an error that names the command.
+/// Returns the standard output of a program that succeeded, or an error that names the command.
 pub(super) fn checked(program: &str, arguments: &[&str], output: io::Result<Output>) -> Result<String, NetworkError> {
     let reason = match output {
         Ok(output) if output.status.success() => return Ok(String::from_utf8_lossy(&output.stdout).into_owned()),

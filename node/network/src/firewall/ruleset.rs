@@ -1,8 +1,9 @@
-//! A table of another firewall, reduced to what is needed to find the place for our rules. Pure.
+//! A pure model of another firewall's table, with only the details needed to position the cluster's
+//! rules.
 
 use std::collections::BTreeSet;
 
-/// The kernel allows no deeper nesting of jumps.
+/// The kernel's limit on nested jumps.
 const MAX_DEPTH: usize = 16;
 
 /// The netfilter hooks at which a firewall filters.
@@ -16,7 +17,7 @@ pub(super) enum Hook {
 impl Hook {
     pub(super) const ALL: [Self; 3] = [Self::Input, Self::Forward, Self::Output];
 
-    /// Its name in nftables.
+    /// Returns the hook's name in nftables.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Input => "input",
@@ -25,22 +26,22 @@ impl Hook {
         }
     }
 
-    /// The name of its built-in chain in iptables.
+    /// Returns the name of the hook's built-in chain in iptables.
     pub(super) fn builtin(self) -> String {
         self.name().to_uppercase()
     }
 }
 
-/// What a rule does, as far as it matters here.
+/// The effect of a rule, as far as it affects the position of our rules.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Effect {
-    /// It drops or rejects every packet.
+    /// The rule drops or rejects every packet.
     DropAll,
-    /// It passes every packet to this chain.
+    /// The rule passes every packet to this chain.
     JumpAll(String),
-    /// It returns some or all packets to the calling chain.
+    /// The rule returns some or all packets to the calling chain.
     Return,
-    /// It only logs or counts.
+    /// The rule only logs or counts.
     Log,
     /// Anything else.
     Other,
@@ -65,12 +66,12 @@ pub(super) struct Chain {
 }
 
 impl Chain {
-    /// The rules that jump to `target`, with their positions.
+    /// Returns the rules that jump to `target`, with their positions.
     pub(super) fn jumps_to<'a>(&'a self, target: &'a str) -> impl Iterator<Item = (usize, &'a Rule)> {
         self.rules.iter().enumerate().filter(move |(_, rule)| rule.jumps_to(target))
     }
 
-    /// All other rules.
+    /// Returns the rules that do not jump to `target`.
     pub(super) fn rules_except(&self, target: &str) -> Vec<&Rule> {
         self.rules.iter().filter(|rule| !rule.jumps_to(target)).collect()
     }
@@ -98,12 +99,12 @@ impl Table {
         self.chain(name).is_some()
     }
 
-    /// The base chains at a hook.
+    /// Returns the base chains at a hook.
     pub(super) fn at(&self, hook: Hook) -> impl Iterator<Item = &Chain> {
         self.chains.iter().filter(move |chain| chain.hook == Some(hook))
     }
 
-    /// The base chains at a hook that drop every packet that no rule accepts.
+    /// Returns the base chains at a hook that drop every packet that no rule accepts.
     pub(super) fn dropping(&self, hook: Hook) -> impl Iterator<Item = &Chain> {
         self.at(hook).filter(|chain| self.drops_by_default(chain))
     }
@@ -112,8 +113,8 @@ impl Table {
         chain.policy_drops || chain.rules.iter().any(|rule| self.drops_all(rule, 0))
     }
 
-    /// Where our jump belongs among the other `rules` of a base chain: after the operator's specific rules, and before the default
-    /// verdict and the rules that log it.
+    /// Returns the position for our jump among the other `rules` of a base chain: after the
+    /// operator's specific rules, and before the default verdict and the rules that log it.
     pub(super) fn position(&self, rules: &[&Rule]) -> usize {
         let end = rules.iter().position(|rule| self.drops_all(rule, 0)).unwrap_or(rules.len());
         end - rules[..end].iter().rev().take_while(|rule| rule.effect == Effect::Log).count()

@@ -1,4 +1,5 @@
-//! The place of our rules in listings of real firewalls. The tests on several hosts run the real programs.
+//! Tests of where the cluster's rules are inserted in listings from real firewalls. The multi-host
+//! tests run the real programs.
 
 use super::*;
 

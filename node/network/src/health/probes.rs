@@ -1,4 +1,5 @@
-//! The packets of the checks. Each probe opens a new flow, because a firewall lets established flows pass whatever its rules say.
+//! Sends the packets of the data path checks. Each probe opens a new flow, because a firewall
+//! accepts established flows regardless of its other rules.
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -13,15 +14,16 @@ use crate::names::{PORT, RESOLVER, ROOT_QUERY};
 use crate::places::{CHECK_PORT, GATEWAY};
 use crate::{NetworkError, echo};
 
-/// Long enough for one retransmission of a TCP SYN.
+/// The timeout of a probe, which is long enough for one retransmission of a TCP SYN.
 const TIMEOUT: Duration = Duration::from_millis(1500);
 /// The size of the smallest echo request.
 const SMALL: u16 = 28;
-/// An echo request of this size and its reply are fragmented at each sender's own MTU. That finds a peer whose packets are too large for
-/// this host, even if this host's packets pass.
+/// An echo request of this size and its reply are fragmented at each sender's own MTU. That finds a
+/// peer whose packets are too large for this host, even if this host's packets pass.
 const FRAGMENTED: u16 = 9000;
 
-/// Whether the cluster's DNS server responds to a container. It refuses the sandbox's query, which is a response too.
+/// Returns whether the cluster's DNS server responds to a container. It refuses the sandbox's
+/// query, which counts as a response.
 pub(crate) async fn dns(container: &Sandbox) -> Result<bool, NetworkError> {
     let query = || {
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
@@ -32,13 +34,13 @@ pub(crate) async fn dns(container: &Sandbox) -> Result<bool, NetworkError> {
     container.run(query).await
 }
 
-/// Whether a client's connection to a published port of the host reaches a container.
+/// Returns whether a client's connection to a published port of the host reaches a container.
 pub(crate) async fn published_port(client: &Sandbox, container: &Sandbox) -> Result<bool, NetworkError> {
     let _listener = container.run(|| TcpListener::bind((Ipv4Addr::UNSPECIFIED, CHECK_PORT))).await?;
     client.run(|| Ok(TcpStream::connect_timeout(&(GATEWAY, CHECK_PORT).into(), TIMEOUT).is_ok())).await
 }
 
-/// Whether a container reaches those `targets` that the host itself reaches.
+/// Checks whether a container reaches those `targets` that the host itself reaches.
 pub(crate) async fn outbound(container: &Sandbox, host: &Sandbox, targets: Vec<Ipv4Addr>) -> Result<Outbound, NetworkError> {
     let requests: BTreeSet<(Ipv4Addr, u16)> = targets.into_iter().map(|target| (target, SMALL)).collect();
     let replies = ping(container, requests.clone()).await?;
@@ -49,7 +51,8 @@ pub(crate) async fn outbound(container: &Sandbox, host: &Sandbox, targets: Vec<I
     Ok(replies.first().map_or(Outbound::Unanswered, |(target, _)| Outbound::Reached(*target)))
 }
 
-/// How a container reaches each of the `peers` through the overlay, whose packets have up to `mtu` bytes.
+/// Checks whether a container reaches each of the `peers` through the overlay with packets of up to
+/// `mtu` bytes.
 pub(crate) async fn overlay(container: &Sandbox, host: &Sandbox, peers: &[Peer], mtu: u16) -> Result<Vec<(Peer, Reach)>, NetworkError> {
     let sizes = [SMALL, mtu, FRAGMENTED];
     let replies = ping(container, peers.iter().flat_map(|peer| sizes.map(|size| (peer.overlay, size))).collect()).await?;
@@ -64,7 +67,8 @@ pub(crate) async fn overlay(container: &Sandbox, host: &Sandbox, peers: &[Peer],
     futures::future::try_join_all(peers.iter().map(judge)).await
 }
 
-/// Tells a blocked overlay from a peer that is down or ignores echo requests. Every running daemon listens on the registry's port.
+/// Distinguishes a blocked overlay from a peer that is down or ignores echo requests. It connects
+/// to the registry port, on which every running daemon listens.
 async fn silent_peer(container: &Sandbox, host: &Sandbox, peer: Peer) -> Result<Reach, NetworkError> {
     let connect = |address: Ipv4Addr| move || Ok(TcpStream::connect_timeout(&(address, REGISTRY_PORT).into(), TIMEOUT).map(drop));
     let (inner, outer) = tokio::try_join!(container.run(connect(peer.overlay)), host.run(connect(peer.underlay)))?;

@@ -1,4 +1,5 @@
-//! The network namespaces from which the checks send their packets. They have no file, so they end with the daemon.
+//! The network namespaces from which the checks send their packets. They are not bound to a file,
+//! so they disappear when the daemon exits.
 
 use std::fs::File;
 use std::net::Ipv4Addr;
@@ -47,10 +48,10 @@ impl Sandbox {
     }
 }
 
-/// Brings up the host's end of a sandbox's link and routes its address there. The route does not carry our protocol number, so the audit
-/// leaves it alone.
+/// Brings up the host's end of a sandbox's veth pair and adds a route to its address. The route
+/// does not carry our protocol number, so the drift check ignores it.
 pub(crate) fn connect(name: &str, address: Ipv4Addr, mtu: u32) -> Result<(), NetworkError> {
     let socket = RouteSocket::open()?;
     link::raise(&socket, name, mtu)?;
-    socket.tell("routing to the namespace of the checks", NewRoute(link::on_link(socket.index(name)?, address).build()))
+    socket.tell("adding the route to the network check namespace", NewRoute(link::on_link(socket.index(name)?, address).build()))
 }

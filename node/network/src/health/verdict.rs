@@ -1,4 +1,4 @@
-//! What the results of the probes mean, and when they flag the node. Pure.
+//! Pure functions that interpret the probe results and decide when to flag the node.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -8,7 +8,8 @@ use crate::fabric::Underlay;
 use crate::names::RESOLVER;
 use crate::places::Places;
 
-/// A check flags the node after so many failures in a row. Until then, the daemon may still repair the cause.
+/// The number of consecutive failures after which a check flags the node. Until then, the daemon
+/// may still repair the cause.
 const FAILURES: u32 = 3;
 
 /// The name of the overlay's check.
@@ -21,15 +22,15 @@ pub(crate) struct Peer {
     pub(crate) underlay: Ipv4Addr,
 }
 
-/// How a peer is reached through the overlay.
+/// The reachability of a peer through the overlay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reach {
     Full,
     /// Packets of the full size are lost.
     SmallOnly,
-    /// Its daemon responds at its own address, but nothing passes through the overlay.
+    /// The peer's daemon responds at its underlay address, but nothing passes through the overlay.
     Blocked,
-    /// It is down, or it ignores echo requests.
+    /// The peer is down or ignores echo requests.
     Unknown,
 }
 
@@ -39,7 +40,7 @@ pub(crate) enum Outbound {
     Reached(Ipv4Addr),
     /// The host gets a reply that the container does not get.
     Blocked,
-    /// Neither gets a reply.
+    /// Neither the host nor the container gets a reply.
     Unanswered,
     NoRoute,
 }
@@ -91,7 +92,8 @@ pub(crate) fn outbound(places: &Places, outbound: Outbound) -> Check {
     }
 }
 
-/// One working peer proves that this node works, and a peer that is down proves nothing.
+/// Evaluates the overlay probes. One working peer proves that this node works, and a peer that is
+/// down proves nothing.
 pub(crate) fn overlay(results: &[(Peer, Reach)], underlay: &Underlay, port: u16) -> Check {
     let with = |wanted: Reach| -> Vec<String> {
         results.iter().filter(|(_, reach)| *reach == wanted).map(|(peer, _)| peer.underlay.to_string()).collect()
@@ -125,7 +127,8 @@ pub(crate) fn overlay(results: &[(Peer, Reach)], underlay: &Underlay, port: u16)
 pub(crate) struct Streaks(BTreeMap<&'static str, u32>);
 
 impl Streaks {
-    /// Takes the results of a round, and returns the failures that have lasted long enough to flag the node.
+    /// Records the results of a round, and returns the failures that have lasted long enough to
+    /// flag the node.
     pub(crate) fn note(&mut self, checks: &[Check]) -> Option<String> {
         let failed = || checks.iter().filter(|check| check.outcome == Outcome::Failed);
         self.0 = failed().map(|check| (check.name, self.0.get(check.name).map_or(1, |count| count.saturating_add(1)))).collect();
@@ -133,7 +136,7 @@ impl Streaks {
         Some(lasting.map(|check| check.detail.as_str()).collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty())
     }
 
-    /// Whether a check has failed, but not often enough yet.
+    /// Returns whether a check has failed but has not reached the threshold yet.
     pub(crate) fn is_unconfirmed(&self) -> bool {
         self.0.values().any(|count| *count < FAILURES)
     }

@@ -1,4 +1,5 @@
-//! Gives a task its namespace, addresses and ports, and takes them back.
+//! Attaches and detaches tasks: allocates and releases their network namespaces, addresses and
+//! ports.
 
 use std::time::Duration;
 
@@ -9,20 +10,22 @@ use super::*;
 use crate::fabric::{Entry, Target, desired};
 use crate::{link, namespace};
 
-/// How long the connections of an ended container wait for those of others: the kernel walks over its whole table each time, some ten
-/// milliseconds of a processor however empty it is.
+/// How long to wait for more containers to stop before deleting conntrack entries. Each deletion
+/// scans the whole table, which takes about 10 ms of CPU time even if it is empty.
 const GATHER: Duration = Duration::from_millis(200);
-/// So often it is waited again while more and more end.
+/// The maximum number of times that this delay is repeated while containers keep stopping.
 const GATHERINGS: usize = 5;
-/// How long an address may still be another task's, and a network unknown.
+/// How long to wait for the previous task to release an address, or for a network to appear in the
+/// view.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 impl HostNetwork {
-    /// Gives a task its namespace, with its addresses and host-mode ports, and remembers its own name servers. Asked again, it gives the
-    /// same.
+    /// Creates a task's network namespace with its addresses and host-mode ports, and records its
+    /// upstream DNS servers. Repeated calls return the same attachment.
     ///
     /// # Errors
-    /// When a port is taken, an address is another task's or a network unknown and stays so for some seconds, or the kernel refuses.
+    /// Fails if a port is in use, if a kernel operation fails, or if an address is still in use or
+    /// a network is still unknown after a few seconds.
     pub async fn attach(
         &self,
         task: TaskId,
@@ -59,11 +62,11 @@ impl HostNetwork {
         }
     }
 
-    /// Takes back what a task was given. Nothing happens when it has nothing. Its connections are forgotten soon after; until then no task
-    /// of this host is given its addresses.
+    /// Releases a task's network resources, if it has any. Its conntrack entries are deleted
+    /// shortly afterwards, and its addresses are not reused on this host until then.
     ///
     /// # Errors
-    /// When the rules cannot be written; the namespace is gone all the same.
+    /// Fails if the rules cannot be written. The namespace is removed regardless.
     pub async fn detach(&self, task: TaskId) -> Result<(), NetworkError> {
         let mut state = self.shared.state.lock().await;
         let addresses = state.attached.get(&task).map(|record| record.attachment.addresses.clone()).unwrap_or_default();
@@ -75,10 +78,11 @@ impl HostNetwork {
         if had_ports { self.write_rules(&mut state).await } else { Ok(()) }
     }
 
-    /// Gives a container that runs other addresses. Connections of those that it keeps go on.
+    /// Changes the addresses of a running container. Connections of the addresses that it keeps are
+    /// preserved.
     ///
     /// # Errors
-    /// When it has no namespace of ours, or the kernel refuses.
+    /// Fails if the container is not attached or a kernel operation fails.
     pub async fn readdress(&self, task: TaskId, addresses: &[TaskAddress]) -> Result<(), NetworkError> {
         let mut state = self.shared.state.lock().await;
         let old = state.attached.get(&task).cloned().ok_or(NetworkError::NotAttached)?;
@@ -97,7 +101,8 @@ impl HostNetwork {
         Ok(())
     }
 
-    /// In the background: the kernel takes its time. One after another, so that those that end meanwhile go together.
+    /// Deletes the conntrack entries of released addresses in the background, because it is slow.
+    /// Deletions run one at a time, so addresses released in the meantime are batched.
     fn forget_leaving(&self) {
         let network = self.clone();
         tokio::spawn(async move {
@@ -113,7 +118,7 @@ impl HostNetwork {
         });
     }
 
-    /// Waits for others that end, unless a task waits for an address.
+    /// Waits for more containers to stop, unless a task is waiting for an address.
     async fn gather_leaving(&self) {
         for _ in 0..GATHERINGS {
             let before = self.leaving().len();
@@ -127,7 +132,7 @@ impl HostNetwork {
         self.shared.leaving.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether all is there that a task with these addresses needs: the subnets of its further networks.
+    /// Checks that the addresses are free, and returns the subnets of all networks after the first.
     pub(super) fn ready(&self, state: &State, addresses: &[TaskAddress]) -> Result<Vec<Subnet>, NetworkError> {
         if state.closed {
             return Err(NetworkError::Closed);
@@ -146,7 +151,8 @@ impl HostNetwork {
         addresses.iter().skip(1).map(subnet).collect()
     }
 
-    /// Gives what is wished for: with a namespace, and the real numbers of host-mode ports.
+    /// Creates the attachment that `wish` describes, filling in the namespace and the allocated
+    /// host-mode port numbers.
     async fn give(&self, state: &mut State, task: TaskId, wish: Attachment, subnets: &[Subnet]) -> Result<Attachment, NetworkError> {
         let held = state.take_ports(&wish.ports)?;
         let prepared = match state.prepared.pop() {
@@ -173,7 +179,7 @@ impl HostNetwork {
         Ok(attachment)
     }
 
-    /// Inside its addresses, on the host the routes to them.
+    /// Assigns the addresses inside the container and adds the host's routes to them.
     async fn equip(&self, state: &mut State, inside: link::Inside, record: &Record, subnets: &[Subnet]) -> Result<(), NetworkError> {
         let (mtu, addresses, subnets) = (pool::mtu(state), record.attachment.addresses.clone(), subnets.to_vec());
         let equip = move |host: &RouteSocket, link: &str| {
@@ -188,7 +194,7 @@ impl HostNetwork {
         Ok(())
     }
 
-    /// The host's routes to a container.
+    /// Returns the host's routes to a container.
     pub(super) fn routes(&self, record: &Record) -> Vec<Entry> {
         let link = self.link(record.index);
         let route = |has: &TaskAddress| Entry::Route {
@@ -199,11 +205,11 @@ impl HostNetwork {
         record.attachment.addresses.iter().map(route).collect()
     }
 
-    /// Whether ports had to be taken back with it.
+    /// Removes a task's attachment. Returns whether any ports were released.
     pub(super) async fn take_back(&self, state: &mut State, task: TaskId) -> bool {
         if let Some(record) = state.attached.remove(&task) {
             self.shared.ledger.forget(task);
-            // Its routes go with its link.
+            // The kernel removes the routes together with the interface.
             for route in self.routes(&record) {
                 state.fabric.entries.remove(&route);
             }
@@ -222,7 +228,7 @@ impl HostNetwork {
         askers.extend(addresses.iter().map(|has| (has.address, asker.clone())));
     }
 
-    /// Plugs a container in again whose link somebody took away.
+    /// Recreates a container's veth pair after it was deleted.
     pub(super) async fn plug_again(&self, state: &mut State, task: TaskId) -> Result<(), NetworkError> {
         let Some(record) = state.attached.get(&task).cloned() else { return Ok(()) };
         let subnets = {

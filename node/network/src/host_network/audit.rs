@@ -1,8 +1,8 @@
-//! Looks every two seconds whether the kernel is still where the view wants it, and puts it right: administrators flush rules, other
-//! programs restart networks, interfaces come and go (failures E14).
+//! Checks every two seconds that the kernel still matches the view, and repairs any drift.
+//! Administrators flush rules, other programs restart networking, and interfaces come and go.
 //!
-//! An idle host is to cost nothing. So links, routes and the like are read only when the kernel told of a change, and once a minute for
-//! the few switches that change without a word.
+//! To keep an idle host cheap, interfaces and routes are read only after a netlink notification,
+//! and once a minute for the few sysctls that change without one.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -16,28 +16,31 @@ use crate::news::News;
 use crate::sysctl;
 
 const INTERVAL: Duration = Duration::from_secs(2);
-/// How long the fabric is not read when there is no news.
+/// The interval at which the kernel state is read if there are no netlink notifications.
 const TRUST: Duration = Duration::from_secs(60);
-/// How long it is not read while containers come and go: each of them is news, and the last one is what counts.
+/// The interval at which the kernel state is read while many containers start or stop. Each causes
+/// notifications, but only the final state matters.
 const RUSH: Duration = Duration::from_secs(10);
-/// So many more or fewer from one audit to the next are a rush.
+/// The change in the number of containers between two checks above which [`CHURN_READ_INTERVAL`]
+/// applies.
 const RUSH_CONTAINERS: usize = 10;
 
-/// What says when the fabric has to be read.
+/// Decides when the kernel state must be read.
 struct Lookout {
     news: News,
-    /// When it was last found right, or put right.
+    /// The time at which the kernel state was last verified or repaired.
     looked: Option<Instant>,
-    /// The address of this host then.
+    /// The host's underlay address at that time.
     underlay: Option<Ipv4Addr>,
-    /// The number of the overlay's link then.
+    /// The interface index of the VXLAN device at that time.
     overlay: Option<u32>,
-    /// How many containers were attached at the last audit.
+    /// The number of attached containers at the last check.
     attached: usize,
 }
 
 impl Lookout {
-    /// Takes the news, before the fabric is read: what changes meanwhile is news the next time.
+    /// Returns whether the kernel state must be read. It consumes the pending notifications first,
+    /// so a change during the read triggers the next check.
     fn is_due(&mut self, state: &State, underlay: Option<Ipv4Addr>) -> bool {
         let is_rush = std::mem::replace(&mut self.attached, state.attached.len()).abs_diff(state.attached.len()) > RUSH_CONTAINERS;
         let can_wait = is_rush && self.looked.is_some_and(|looked| looked.elapsed() < RUSH);
@@ -48,7 +51,7 @@ impl Lookout {
 }
 
 impl HostNetwork {
-    /// Audits until the network is closed or dropped.
+    /// Runs the drift check in the background until the network is closed or dropped.
     pub(super) fn start_audit(&self, news: News) {
         let mut lookout = Lookout { news, looked: None, underlay: None, overlay: None, attached: 0 };
         let weak: Weak<Shared> = Arc::downgrade(&self.shared);
@@ -67,14 +70,14 @@ impl HostNetwork {
                 network.shared.save(&mut state);
                 drop(state);
                 if let Err(error) = network.remember_rules().await {
-                    tracing::debug!(%error, "the rules could not be listed");
+                    tracing::debug!(%error, "failed to list the nftables rules");
                 }
                 network.ask_hosts().await;
             }
         });
     }
 
-    /// Puts right what is not as it should be, and tells.
+    /// Repairs any drift and updates the status report.
     async fn audit(&self, state: &mut State, lookout: &mut Lookout) {
         let mut repaired = Vec::new();
         let result = self.repair(state, lookout, &mut repaired).await;
@@ -82,7 +85,7 @@ impl HostNetwork {
         let trouble = result.err().map(|error| error.to_string()).or_else(|| self.missing(state));
         let words = repaired.join(", ");
         if !words.is_empty() && was_settled {
-            tracing::warn!(repaired = words, "something else had changed the network of this host; it was put right");
+            tracing::warn!(repaired = words, "repaired network configuration that another program had changed");
         }
         self.tell(state, |report| {
             report.trouble = trouble;
@@ -102,7 +105,7 @@ impl HostNetwork {
         }
         let underlay = self.underlay();
         if lookout.is_due(state, underlay) {
-            // Should it fail, the next audit looks again.
+            // If the repair fails, the next check reads the state again.
             lookout.looked = None;
             lookout.overlay = self.repair_fabric(state, repaired).await?;
             (lookout.looked, lookout.underlay) = (Some(Instant::now()), underlay);
@@ -111,12 +114,13 @@ impl HostNetwork {
             self.write_rules(state).await?;
         }
         if self.audit_rules(state).await? {
-            repaired.push("the rules".to_owned());
+            repaired.push("the nftables rules".to_owned());
         }
         Ok(())
     }
 
-    /// Reads links, routes, policy rules and neighbours, and puts them right. Gives the number of the overlay's link.
+    /// Reads and repairs the interfaces, routes, policy rules and neighbors. Returns the interface
+    /// index of the VXLAN device.
     async fn repair_fabric(&self, state: &mut State, repaired: &mut Vec<String>) -> Result<Option<u32>, NetworkError> {
         let (handle, places) = (&self.shared.handle, &self.shared.places);
         let mut seen = kernel::see(handle, places).await?;
@@ -125,12 +129,12 @@ impl HostNetwork {
         }
         let wanted = self.wanted_fabric(state);
         if seen.fabric.device != wanted.device {
-            repaired.push("the overlay's device".to_owned());
+            repaired.push("the VXLAN device".to_owned());
             kernel::settle_device(handle, places, &seen, wanted.device.as_ref()).await?;
             seen = kernel::see(handle, places).await?;
         }
         if wanted.device.is_some() && sysctl::settle_link(&places.device) {
-            repaired.push("the switches of the overlay's device".to_owned());
+            repaired.push("the sysctls of the VXLAN device".to_owned());
         }
         let steps = difference(&seen.fabric.entries, &wanted.entries);
         repaired.extend(words(&steps));
@@ -140,15 +144,17 @@ impl HostNetwork {
         Ok(seen.links.get(&places.device).map(|link| link.index))
     }
 
-    /// The interface to other hosts may have changed, and containers may have lost their links. Says whether links changed.
+    /// Updates the underlay interface and restores the containers' veth interfaces. Returns whether
+    /// any of those changed.
     async fn settle_links(&self, state: &mut State, seen: &kernel::Seen, repaired: &mut Vec<String>) -> Result<bool, NetworkError> {
         let underlay = self.find_underlay(state, seen).await;
-        // While the address is away, the overlay stays as it is: interfaces restart.
+        // The overlay is left unchanged while the address is missing, because the interface may
+        // only be restarting.
         if underlay.is_some() && underlay != state.underlay {
             state.underlay = underlay;
         }
         if !seen.has_address(RESOLVER) {
-            repaired.push("the resolver's address".to_owned());
+            repaired.push("the DNS server's address".to_owned());
             kernel::add_resolver(&self.shared.handle).await?;
         }
         let mut changed = false;
@@ -160,7 +166,7 @@ impl HostNetwork {
                 Some(_) => self.at_link(index, move |host, link| link::raise(host, link, mtu)).await?,
                 None => self.plug_again(state, task).await?,
             }
-            repaired.push(format!("the link of task {}", task.short()));
+            repaired.push(format!("the network interface of task {}", task.short()));
             changed = true;
         }
         Ok(changed)

@@ -1,6 +1,9 @@
-//! Whether the rules are still those that were written. The kernel counts transactions on rules; only when somebody else made one is our
-//! table listed and compared with what it was when it was written. With thousands of services a listing takes its time: it is made for
-//! the comparison once the rules have rested, and while others go on.
+//! Writes the nftables table and detects external changes to it.
+//!
+//! The kernel counts nftables transactions in a generation number. Only after a foreign transaction
+//! is the table listed and compared with a reference listing. Listing thousands of services is
+//! slow, so the reference listing is taken once the rules have been unchanged for a while, without
+//! blocking other work.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::atomic::Ordering;
@@ -12,22 +15,22 @@ use super::*;
 use crate::rules::Step;
 use crate::rules::batch::batch;
 
-/// How long the rules rest before they are listed.
+/// How long the rules must be unchanged before the reference listing is taken.
 const REST: Duration = Duration::from_secs(10);
 
-/// What is known of the table since it was last right.
+/// Identifies the last known correct state of the table.
 #[derive(Debug, Default)]
 pub(super) struct Guard {
-    /// The kernel's count when it was right.
+    /// The nftables generation at which the table was correct.
     generation: Option<u32>,
-    /// When it was written.
+    /// The time at which the table was written.
     written: Option<Instant>,
-    /// The digest of its listing then, once it is known.
+    /// The digest of the reference listing, once it has been taken.
     listing: Option<u64>,
 }
 
 impl HostNetwork {
-    /// Replaces the table, by `nft`.
+    /// Replaces the whole table using `nft`.
     pub(super) async fn write_whole(&self, rules: &Ruleset) -> Result<Guard, NetworkError> {
         let netfilter = self.shared.rules.lock().await;
         let before = netfilter.generation()?;
@@ -36,7 +39,8 @@ impl HostNetwork {
         Ok(Guard::written(Some(before), netfilter.generation()?))
     }
 
-    /// Changes the table. On a thread that may wait: the kernel takes one transaction at a time, and a large one takes long.
+    /// Applies incremental changes to the table. It uses a blocking thread, because the kernel runs
+    /// one transaction at a time and a large one is slow.
     pub(super) async fn write_steps(&self, steps: Vec<Step>, guard: &Guard) -> Result<Guard, NetworkError> {
         let (netfilter, table) = (Arc::clone(&self.shared.rules).lock_owned().await, self.shared.places.table.clone());
         let (known, shared) = (guard.generation, Arc::clone(&self.shared));
@@ -44,13 +48,14 @@ impl HostNetwork {
             let batch = batch(&table, &steps);
             netfilter.commit(&batch)?;
             shared.transactions.fetch_add(1, Ordering::Relaxed);
-            // Steps mend nothing: what somebody did before them is still the audit's to find.
+            // Incremental changes repair nothing, so the drift check must still detect earlier
+            // external changes.
             Ok(Guard::written(known, netfilter.generation()?))
         };
-        tokio::task::spawn_blocking(write).await.map_err(NetworkError::kernel("changing the rules"))?
+        tokio::task::spawn_blocking(write).await.map_err(NetworkError::kernel("updating the nftables rules"))?
     }
 
-    /// Puts the rules right. Says whether they were wrong.
+    /// Rewrites the rules if they may have changed. Returns whether they had drifted.
     pub(super) async fn audit_rules(&self, state: &mut State) -> Result<bool, NetworkError> {
         if !state.rules.is_written() {
             self.write_rules(state).await?;
@@ -72,7 +77,8 @@ impl HostNetwork {
         Ok(wrong)
     }
 
-    /// Lists rules that have rested, for comparisons to come. Takes the state's lock only before and after.
+    /// Takes the reference listing once the rules have been unchanged long enough. The state is not
+    /// locked during the listing.
     pub(super) async fn remember_rules(&self) -> Result<(), NetworkError> {
         let Some(generation) = self.shared.state.lock().await.guard.unknown() else { return Ok(()) };
         let listing = self.listing().await?;
@@ -94,14 +100,15 @@ impl HostNetwork {
 }
 
 impl Guard {
-    /// Of rules that were written just now, between two counts of the kernel.
+    /// Returns the fingerprint of rules that were just written, given the generations before and
+    /// after the write.
     fn written(before: Option<u32>, after: u32) -> Self {
-        // One step: nobody else made one meanwhile.
+        // A difference of exactly one means that there was no foreign transaction.
         let generation = Some(after).filter(|after| before == Some(after.wrapping_sub(1)));
         Self { generation, written: Some(Instant::now()), listing: None }
     }
 
-    /// The count at which rules were written that have rested and were not listed.
+    /// Returns the generation of the rules if their reference listing is due.
     fn unknown(&self) -> Option<u32> {
         let rested = self.written.is_some_and(|written| written.elapsed() >= REST);
         self.generation.filter(|_| rested && self.listing.is_none())

@@ -1,6 +1,8 @@
-//! Keeps the cluster's rules in the host's other firewalls. This runs apart from the audit, because firewalld can take many seconds.
+//! Keeps the cluster's rules in the host's other firewalls. This runs separately from the drift
+//! check, because firewalld can take many seconds.
 //!
-//! The kernel counts nftables transactions, so the firewalls are listed only after a transaction that was not our own.
+//! The kernel counts nftables transactions, so the firewalls are listed only after a transaction
+//! that was not our own.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,9 +15,10 @@ use crate::firewall::Firewalls;
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The firewalls are listed after this time even if nothing seems to have changed.
 const RECHECK: Duration = Duration::from_secs(300);
-/// The pause after a failure.
+/// The delay before retrying after a failure.
 const RETRY: Duration = Duration::from_secs(10);
-/// How long a view waits for the firewalls. After that, their change continues in the background.
+/// How long applying a view waits for the firewalls. After that, the synchronization continues in
+/// the background.
 const WAIT: Duration = Duration::from_secs(5);
 
 /// The firewalls and the circumstances of their last synchronization.
@@ -64,7 +67,8 @@ impl HostNetwork {
         });
     }
 
-    /// Changes the firewalls at once if the host has just entered or left a cluster. After it has left, the checks end too.
+    /// Synchronizes the firewalls immediately if the host has just joined or left a cluster. After
+    /// leaving, it also removes the sandboxes of the checks.
     pub(super) async fn follow_membership(&self, was_in_cluster: bool) {
         if was_in_cluster != self.is_in_cluster() {
             let network = self.clone();
@@ -87,7 +91,7 @@ impl HostNetwork {
             let synced = firewall.firewalls.sync(is_wanted).await;
             let last = firewall.last.take();
             for error in synced.errors.iter().filter(|error| last.as_ref().is_none_or(|last| !last.errors.contains(error))) {
-                tracing::warn!(%error, "the cluster's rules in the host's firewall could not be updated");
+                tracing::warn!(%error, "failed to update the cluster's rules in the host's firewall");
             }
             if synced.changed && is_wanted && last.is_some_and(|last| last.was_wanted) {
                 tracing::info!("the host's firewall has changed, and the cluster's rules in it were updated");
@@ -101,7 +105,7 @@ impl HostNetwork {
         firewall.last.as_ref().map(|last| last.errors.clone()).unwrap_or_default()
     }
 
-    /// A number that changes with each nftables transaction that was not on our own table.
+    /// Returns a number that changes with each nftables transaction that was not on our own table.
     async fn foreign_transactions(&self) -> Option<u32> {
         let netfilter = self.shared.rules.lock().await;
         Some(netfilter.generation().ok()?.wrapping_sub(self.shared.transactions.load(Ordering::Relaxed)))

@@ -1,7 +1,7 @@
-//! Runs the checks of the data path, regularly and on demand.
+//! Runs the data path checks, periodically and on demand.
 //!
-//! A round costs about twenty packets however large the cluster is, because it probes one peer that has worked before. Only if that peer
-//! fails are others tried.
+//! A round costs about twenty packets regardless of the cluster's size, because it probes one peer
+//! that has worked before. Other peers are tried only if that one fails.
 
 use std::time::Duration;
 
@@ -16,16 +16,17 @@ use crate::health::{Check, Outcome, probes};
 use crate::namespace;
 
 const INTERVAL: Duration = Duration::from_secs(5);
-/// The pause before a failure is checked again.
+/// The delay before a failed check is repeated.
 const CONFIRM: Duration = Duration::from_secs(1);
 /// The number of peers that are probed at once.
 const BATCH: usize = 8;
-/// The number of peers that a diagnosis probes at most.
+/// The maximum number of peers that a diagnosis probes.
 const DIAGNOSED_PEERS: usize = 32;
-/// An address that is reserved for documentation. Its route is the default route; no packet is sent to it.
+/// An address that is reserved for documentation. Its route is the default route; no packet is sent
+/// to it.
 const ELSEWHERE: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
 
-/// What the checks keep between rounds.
+/// The state that the checks keep between rounds.
 #[derive(Default)]
 pub(super) struct Checker {
     sandboxes: Option<Sandboxes>,
@@ -42,7 +43,7 @@ struct Sandboxes {
 }
 
 impl HostNetwork {
-    /// Checks the data path for ever, and publishes the failures that persist.
+    /// Checks the data path forever, and publishes the failures that persist.
     pub async fn watch_health(self, failures: watch::Sender<Option<String>>) {
         let mut streaks = Streaks::default();
         loop {
@@ -50,14 +51,15 @@ impl HostNetwork {
             let found = streaks.note(&self.check(false).await);
             if failures.send_if_modified(|before| std::mem::replace(before, found.clone()) != found) {
                 match found {
-                    Some(failures) => tracing::error!(failures, "the network checks fail; `cluster doctor` prints the fixes"),
-                    None => tracing::info!("the network checks pass again"),
+                    Some(failures) => tracing::error!(failures, "network checks are failing; run `cluster doctor` for suggested fixes"),
+                    None => tracing::info!("network checks are passing again"),
                 }
             }
         }
     }
 
-    /// Checks the configuration, the firewalls and the data path now. `tcp_ports` are the TCP ports that the cluster needs on this host.
+    /// Checks the configuration, the firewalls and the data path now. `tcp_ports` are the TCP ports
+    /// that the cluster needs on this host.
     pub async fn diagnose(&self, tcp_ports: &[u16]) -> Vec<Check> {
         let Some(own) = self.membership() else { return Vec::new() };
         let overlay_port = (own.pool.data_port, Protocol::Udp);
@@ -71,7 +73,7 @@ impl HostNetwork {
         checks
     }
 
-    /// The DNS servers of the host, to which the cluster's DNS server forwards.
+    /// Returns the host's DNS servers, to which the cluster's DNS server forwards queries.
     #[must_use]
     pub fn upstreams(&self) -> Upstreams {
         self.shared.upstreams.clone()
@@ -85,7 +87,7 @@ impl HostNetwork {
         *checker = Checker::default();
     }
 
-    /// This node's place in its cluster.
+    /// Returns this node's own entry in the view, or `None` if it is not in a cluster.
     fn membership(&self) -> Option<OwnView> {
         let view = self.view();
         crate::rules::desired::own(&view).copied().filter(|_| !local::is_alone(&view))
@@ -96,7 +98,8 @@ impl HostNetwork {
         let check = |outcome, detail: String| Check::new("network", outcome, detail);
         match (self.missing(&state), self.shared.report.borrow().trouble.clone(), &state.underlay) {
             (Some(missing), ..) => check(Outcome::Failed, missing).fix(
-                "give the host its IPv4 address back, or run `cluster leave` and join again with `--advertise-addr` set to its current address",
+                "restore the host's IPv4 address, or run `cluster leave` and join again \
+                 with `--advertise-addr` set to its current address",
             ),
             (None, Some(error), _) => check(Outcome::Failed, error).fix("the daemon keeps retrying; see its log: journalctl -u cluster"),
             (None, None, Some(Underlay { address, local, interface, mtu })) => {
@@ -121,11 +124,12 @@ impl HostNetwork {
         let name =
             |found: &PortCommands| format!("{}{}", found.firewall, if found.persistent { "" } else { " (save the rules afterwards)" });
         let names: Vec<String> = found.iter().map(name).collect();
-        let detail = format!("unless you have done so, open the cluster's ports in {}", names.join(" and "));
+        let detail = format!("if you have not done so yet, open the cluster's ports in {}", names.join(" and "));
         Check { fixes: found.into_iter().flat_map(|found| found.commands).collect(), ..Check::new("firewall", Outcome::Passed, detail) }
     }
 
-    /// One round. A thorough round probes more peers than it needs to judge this node.
+    /// Runs one round of checks. A thorough round probes more peers than are needed to assess this
+    /// node.
     async fn check(&self, is_thorough: bool) -> Vec<Check> {
         let mut checker = self.shared.checker.lock().await;
         let state = self.shared.state.lock().await;
@@ -210,14 +214,16 @@ impl HostNetwork {
         Ok(checker.sandboxes.insert(Sandboxes { host, container, client, mtu }).clone())
     }
 
-    /// Another program may have removed the interfaces or routes of the sandboxes. That must not count as a fault of the node.
+    /// Restores the interfaces and routes of the sandboxes. Another program may have removed them,
+    /// which must not count as a fault of the node.
     async fn reconnect_sandboxes(&self, mtu: u32) -> Result<(), NetworkError> {
         let places = [self.shared.places.checker.clone(), self.shared.places.check_client.clone()];
         namespace::on_a_thread(move || places.iter().try_for_each(|place| sandbox::connect(&place.name, place.address, mtu))).await
     }
 }
 
-/// Up to `count` peers in random order, so that the nodes of a cluster do not all probe the same one.
+/// Returns up to `count` peers in random order, so that the nodes of a cluster do not all probe the
+/// same one.
 fn sample(view: &ViewItems, own: &OwnView, count: usize) -> Vec<Peer> {
     let peers = view.values().filter_map(|item| match &**item {
         ViewItem::Peer(peer) if peer.number != own.number => {

@@ -1,28 +1,30 @@
-//! The networks that a host has for itself, with their names: those of containers that belong to no service. They are items of the view like any other,
-//! but no manager tells them and no other host hears of them. Where they meet addresses of the cluster, those count.
+//! Host-local networks and their DNS names, which standalone containers use. They are ordinary view
+//! items, but they do not come from a manager and other hosts never see them. If one overlaps the
+//! cluster's addresses, the cluster takes precedence.
 
 use cluster_types::{NetworkPool, NodeId, OwnView, Subnet, ViewKey};
 
 use super::*;
 use crate::rules::desired::own;
 
-/// Stands for a host that is in no cluster.
+/// The placeholder node ID of a host that is not in a cluster.
 const NO_NODE: NodeId = NodeId::from_bits(0);
 
 impl HostNetwork {
-    /// Takes all of them: the kernel is where they want it when this returns.
+    /// Replaces all host-local networks. When this returns, the kernel matches them.
     ///
     /// # Errors
-    /// As [`HostNetwork::apply`].
+    /// Fails in the same cases as [`HostNetwork::apply`].
     pub async fn apply_local(&self, items: ViewItems) -> Result<(), NetworkError> {
         let mut state = self.shared.state.lock().await;
         if state.closed || state.local == items && (state.settled || items.is_empty()) {
             return Ok(());
         }
         if let Err(error) = self.shared.saved_local.save(Version::default(), None, &items) {
-            tracing::warn!(%error, "this host's own networks are not on disk");
+            tracing::warn!(%error, "failed to save the host-local networks");
         }
-        // They may have addresses of a block that the newest view has lent: the next daemon must know that.
+        // The local items may use addresses from a block leased in the latest view, so that view
+        // must be saved for the next daemon too.
         self.shared.save(&mut state);
         let was_in_cluster = self.is_in_cluster();
         state.local = items;
@@ -33,25 +35,25 @@ impl HostNetwork {
         result
     }
 
-    /// The addresses of the cluster, as far as this host knows them.
+    /// Returns the cluster's subnets that this host knows about.
     pub async fn cluster_subnets(&self) -> Vec<Subnet> {
         subnets(&self.shared.state.lock().await.told)
     }
 }
 
 impl State {
-    /// The view that is to be applied.
+    /// Returns the effective view.
     pub(super) fn view(&self) -> Arc<ViewItems> {
         join(self.silence.leave_out(&self.told), &self.local)
     }
 }
 
-/// Whether a view has this host's own networks alone.
+/// Returns whether a view contains only host-local networks.
 pub(super) fn is_alone(view: &ViewItems) -> bool {
     own(view).is_some_and(|own| own.node == NO_NODE)
 }
 
-/// One view of both.
+/// Merges the managers' view with the host-local items.
 pub(super) fn join(mut told: Arc<ViewItems>, local: &ViewItems) -> Arc<ViewItems> {
     if local.is_empty() {
         return told;
@@ -60,7 +62,8 @@ pub(super) fn join(mut told: Arc<ViewItems>, local: &ViewItems) -> Arc<ViewItems
     let is_free = |item: &ViewItem| subnet(item).is_none_or(|subnet| !taken.iter().any(|taken| taken.overlaps(subnet)));
     let view = Arc::make_mut(&mut told);
     view.extend(local.iter().filter(|(_, item)| is_free(item)).map(|(key, item)| (*key, Arc::clone(item))));
-    // Rules need a host with a number. Its pool is one that no network is given, and it has no overlay.
+    // The rules need a node number, so a host outside a cluster gets a placeholder. Its pool is not
+    // used by any network, and it has no overlay.
     let pool = Subnet::around(Ipv4Addr::new(169, 254, 2, 0), 24).map(|pool| NetworkPool { pool, network_prefix: 24, data_port: 0 });
     if let Some(pool) = pool {
         view.entry(ViewKey::Own).or_insert_with(|| Arc::new(ViewItem::Own(OwnView { node: NO_NODE, number: 1, pool })));

@@ -1,4 +1,5 @@
-//! The beginning: takes over what an earlier life of the daemon left, and removes what nobody owns.
+//! Opens the host's network at startup: restores the state of the previous daemon and removes
+//! orphaned resources.
 
 use std::fs::File;
 use std::path::Path;
@@ -8,14 +9,15 @@ use crate::namespace;
 use crate::news::News;
 
 impl HostNetwork {
-    /// Takes over what an earlier life of the daemon left, with the last view it had, and brings the kernel where that wants it.
+    /// Restores the attachments and the last view of the previous daemon, and reconciles the kernel
+    /// with them.
     ///
     /// # Errors
-    /// When the kernel, `nft` or the directory cannot be used.
+    /// Fails if the kernel, `nft` or the state directory cannot be used.
     pub async fn open(config: NetworkConfig) -> Result<Self, NetworkError> {
         let ledger = Ledger::open(config.dir.join("attachments"))?;
-        std::fs::create_dir_all(config.dir.join("netns")).map_err(NetworkError::file("making the directory of namespaces"))?;
-        // A full disk must not keep the daemon from the containers that run.
+        std::fs::create_dir_all(config.dir.join("netns")).map_err(NetworkError::file("creating the network namespaces directory"))?;
+        // A full disk must not prevent the daemon from adopting its running containers.
         let _ = File::create_new(config.dir.join(pool::BLANK));
         let handle = connect()?;
         let news = News::open()?;
@@ -62,8 +64,8 @@ impl HostNetwork {
             network.adopt(&mut state).await?;
             kernel::add_resolver(&network.shared.handle).await?;
             if let Err(error) = network.settle(&mut state).await {
-                // The interface may not be up yet. The audit tries again.
-                tracing::warn!(%error, "the network is not as the last view wants it yet");
+                // The interface may not be up yet. The drift check retries.
+                tracing::warn!(%error, "failed to apply the last network view; retrying");
             }
             network.refill(&mut state);
         }
@@ -72,7 +74,8 @@ impl HostNetwork {
         Ok(network)
     }
 
-    /// Takes over recorded attachments whose namespace lives; every other namespace file and link of ours goes.
+    /// Restores the recorded attachments whose namespace still exists, and removes all other
+    /// namespace files and veth interfaces of this daemon.
     async fn adopt(&self, state: &mut State) -> Result<(), NetworkError> {
         for (task, record) in self.shared.ledger.load()? {
             if !namespace::is_alive(&record.attachment.netns) {
@@ -89,7 +92,7 @@ impl HostNetwork {
             state.attached.insert(task, record);
         }
         let owned: BTreeSet<&Path> = state.attached.values().map(|record| record.attachment.netns.as_path()).collect();
-        let files = std::fs::read_dir(self.shared.config.dir.join("netns")).map_err(NetworkError::file("reading the namespaces"))?;
+        let files = std::fs::read_dir(self.shared.config.dir.join("netns")).map_err(NetworkError::file("listing the network namespaces"))?;
         files.flatten().map(|file| file.path()).filter(|path| !owned.contains(path.as_path())).for_each(|path| namespace::remove(&path));
         let links: BTreeSet<String> = state.attached.values().map(|record| self.link(record.index)).collect();
         let seen = kernel::see_links(&self.shared.handle, &self.shared.places).await?;
@@ -100,10 +103,11 @@ impl HostNetwork {
     }
 }
 
-/// A thread of its own serves the socket, until the handle is dropped. Even to read links waits for a lock that the kernel holds for a third of a
-/// second while hundreds of namespaces end, and a worker of the runtime that waits keeps the daemon from its heartbeats.
+/// Opens an rtnetlink connection that a dedicated thread serves until the handle is dropped. Even
+/// listing interfaces waits for a kernel lock that is held for a third of a second while hundreds
+/// of namespaces are destroyed, and a blocked async worker would delay the daemon's heartbeats.
 fn connect() -> Result<rtnetlink::Handle, NetworkError> {
-    let (connection, handle, _) = rtnetlink::new_connection().map_err(NetworkError::kernel("opening netlink"))?;
+    let (connection, handle, _) = rtnetlink::new_connection().map_err(NetworkError::kernel("opening a netlink socket"))?;
     let served = std::thread::Builder::new().name("netlink".to_owned()).spawn(|| futures::executor::block_on(connection));
-    served.map(|_| handle).map_err(NetworkError::kernel("starting a thread for netlink"))
+    served.map(|_| handle).map_err(NetworkError::kernel("starting the netlink thread"))
 }

@@ -1,4 +1,5 @@
-//! Prepared namespaces: some always wait, so that a start does not wait for the kernel. They have everything but addresses.
+//! A pool of prepared network namespaces, so that starting a container does not wait for the
+//! kernel. They are fully configured except for their addresses.
 
 use super::*;
 use crate::places::OVERHEAD;
@@ -7,26 +8,28 @@ use std::os::fd::AsRawFd as _;
 use std::path::Path;
 use std::time::Duration;
 
-/// Namespaces that wait for a container. To make one is a fifth of a start.
+/// The number of namespaces to keep ready. Creating one takes a fifth of a container's start time.
 const PREPARED: usize = 32;
-/// The containers that took some start first: new ones are made when none was asked for so long.
+/// The pool is refilled only after no namespace has been taken for this long, so that starting
+/// containers go first.
 const AFTERWARDS: Duration = Duration::from_millis(100);
-/// The largest packet of containers where the host's is not known yet.
+/// The containers' MTU while the underlay's MTU is unknown.
 const USUAL_MTU: u32 = 1500 - OVERHEAD;
 
-/// An empty file. The places where namespaces are mounted are further names of it.
+/// The name of an empty file. The mount points of the namespaces are hard links to it.
 pub(super) const BLANK: &str = "blank";
 
-/// A namespace that waits.
+/// A namespace in the pool.
 pub(super) struct Prepared {
     pub(super) index: u32,
     pub(super) inside: link::Inside,
 }
 
 impl HostNetwork {
-    /// Makes one more namespace and marks its number used.
+    /// Creates a namespace and reserves its index.
     pub(super) async fn prepare(&self, state: &mut State) -> Result<Prepared, NetworkError> {
-        // Numbers go round: a link that is still on its way out does not stand in a new one's.
+        // Indexes are allocated round-robin, so that a new interface does not collide with one that
+        // is still being destroyed.
         let mut index = state.last;
         loop {
             index = if index >= 0xf_ffff { 1 } else { index + 1 };
@@ -35,7 +38,8 @@ impl HostNetwork {
             }
         }
         state.last = index;
-        // A new file costs ext4 a search past all that were deleted of late. Where this fails, one is made all the same.
+        // A hard link is cheaper than a new file, for which ext4 searches past all recently deleted
+        // inodes. If linking fails, a new file is created instead.
         let _ = std::fs::hard_link(self.shared.config.dir.join(BLANK), self.netns(index));
         match namespace::create(self.netns(index), self.plugging(index, mtu(state))).await {
             Ok(inside) => Ok(Prepared { index, inside }),
@@ -46,7 +50,7 @@ impl HostNetwork {
         }
     }
 
-    /// What gives a namespace its link.
+    /// Returns the closure that creates a namespace's veth pair.
     pub(super) fn plugging(&self, index: u32, mtu: u32) -> impl namespace::Work<link::Inside> + use<> {
         let (shared, link) = (Arc::clone(&self.shared), self.link(index));
         move || {
@@ -56,17 +60,17 @@ impl HostNetwork {
         }
     }
 
-    /// Works on the host's end of a link, on a thread that may wait.
+    /// Runs `work` on the host's end of a veth pair, on a blocking thread.
     pub(super) async fn at_link(
         &self,
         index: u32,
         work: impl FnOnce(&RouteSocket, &str) -> Result<(), NetworkError> + Send + 'static,
     ) -> Result<(), NetworkError> {
         let (shared, link) = (Arc::clone(&self.shared), self.link(index));
-        tokio::task::spawn_blocking(move || work(&shared.links, &link)).await.map_err(NetworkError::kernel("changing a link"))?
+        tokio::task::spawn_blocking(move || work(&shared.links, &link)).await.map_err(NetworkError::kernel("configuring a container's interface"))?
     }
 
-    /// Ends a namespace and its link, and gives the number back.
+    /// Destroys a namespace and its veth pair, and releases the index.
     pub(super) async fn destroy(&self, state: &mut State, index: u32) {
         let netns = self.netns(index);
         let end = move |host: &RouteSocket, link: &str| {
@@ -75,12 +79,12 @@ impl HostNetwork {
             Ok(())
         };
         if let Err(error) = self.at_link(index, end).await {
-            tracing::warn!(%error, "a network namespace stays until the daemon starts again");
+            tracing::warn!(%error, "failed to remove a network namespace; it remains until the daemon restarts");
         }
         state.used.remove(&index);
     }
 
-    /// Prepares namespaces in the background until enough wait.
+    /// Prepares namespaces in the background until the pool is full.
     pub(super) fn refill(&self, state: &mut State) {
         state.refills += 1;
         let (shared, turn) = (Arc::downgrade(&self.shared), state.refills);
@@ -94,7 +98,7 @@ impl HostNetwork {
                 match network.prepare(&mut state).await {
                     Ok(prepared) => state.prepared.insert(0, prepared),
                     Err(error) => {
-                        tracing::warn!(%error, "no network namespace could be prepared");
+                        tracing::warn!(%error, "failed to prepare a network namespace");
                         return;
                     }
                 }
@@ -106,7 +110,7 @@ impl HostNetwork {
         format!("{}{index:x}", self.shared.places.links)
     }
 
-    /// The host's end of the link into a namespace that [`Attachment::netns`] names.
+    /// Returns the name of the host's veth interface for the namespace at [`Attachment::netns`].
     #[must_use]
     pub fn link_to(&self, netns: &Path) -> Option<String> {
         let index = netns.file_name()?.to_str()?.parse().ok()?;
@@ -118,7 +122,7 @@ impl HostNetwork {
     }
 }
 
-/// The largest packet of containers.
+/// Returns the containers' MTU.
 pub(super) fn mtu(state: &State) -> u32 {
     state.underlay.as_ref().map_or(USUAL_MTU, |underlay| underlay.mtu.saturating_sub(OVERHEAD))
 }

@@ -1,17 +1,17 @@
-//! Which ports of the host are taken for whom: for the services of the view, and for single containers.
+//! Reserves host ports for the services in the view and for individual containers.
 
 use cluster_types::PublishMode;
 
 use super::*;
 
 impl State {
-    /// Takes the ports of ingress mode that the view has, and leaves others. Says whether anything changed.
+    /// Reserves the view's ingress ports and releases the others. Returns whether anything changed.
     pub(super) fn settle_ports(&mut self, view: &ViewItems) -> bool {
         let Self { ingress, host_ports, held, .. } = self;
         ingress.settle(view, host_ports, |key| has(held, key))
     }
 
-    /// Takes the host-mode ports of a container: all, or none.
+    /// Reserves either all of a container's host-mode ports or none.
     pub(super) fn take_ports(&mut self, ports: &[PublishedPort]) -> Result<Vec<HeldPort>, NetworkError> {
         let Self { ingress, host_ports, held, .. } = self;
         let is_ours = |key| ingress.holds(key) || has(held, key);

@@ -1,4 +1,5 @@
-//! Brings the kernel where the view wants it: ports, links and routes, then the rules as one, then what is not needed any more.
+//! Reconciles the kernel with the view. It reserves ports, adds interfaces and routes, changes the
+//! rules in one transaction, and finally removes obsolete entries.
 
 use cluster_types::ViewKey;
 
@@ -8,7 +9,7 @@ use crate::rules::{Basis, Change, Forward};
 use crate::sysctl;
 
 impl HostNetwork {
-    /// Brings the kernel where the view wants it.
+    /// Makes the kernel match the view and updates the status report.
     pub(super) async fn settle(&self, state: &mut State) -> Result<(), NetworkError> {
         state.settled = false;
         let result = self.try_to_settle(state).await;
@@ -28,7 +29,8 @@ impl HostNetwork {
             state.underlay = self.find_underlay(state, &seen).await;
         }
         let wanted = self.wanted_fabric(state);
-        // A device that has to be made first, or an unknown kernel: what is there counts, not what was told.
+        // If the device changes or the cached state is not reliable, the actual state is read from
+        // the kernel.
         if !state.known || wanted.device != state.fabric.device {
             self.settle_from_kernel(&wanted).await?;
             state.fabric.entries = kernel::see(&self.shared.handle, &self.shared.places).await?.fabric.entries;
@@ -48,7 +50,8 @@ impl HostNetwork {
         put.and(wrote).and(removed)
     }
 
-    /// A host passes packets on once its rules say whose.
+    /// Enables IP forwarding, or restores it if the host has no networks. It runs after the rules
+    /// that restrict forwarding are written.
     async fn settle_host(&self, state: &mut State) -> Result<(), NetworkError> {
         if self.is_in_cluster() {
             return sysctl::settle_host().map(drop);
@@ -57,18 +60,18 @@ impl HostNetwork {
         Ok(())
     }
 
-    /// Whether this host has a number in a cluster, or networks of its own.
+    /// Returns whether this host has a node number in a cluster or has host-local networks.
     pub(super) fn is_in_cluster(&self) -> bool {
         crate::rules::desired::own(&self.view()).is_some()
     }
 
-    /// Makes the overlay's device.
+    /// Creates, updates or removes the VXLAN device.
     async fn settle_from_kernel(&self, wanted: &Fabric) -> Result<(), NetworkError> {
         let seen = kernel::see_links(&self.shared.handle, &self.shared.places).await?;
         kernel::settle_device(&self.shared.handle, &self.shared.places, &seen, wanted.device.as_ref()).await.map(drop)
     }
 
-    /// What the kernel should have beside the rules.
+    /// Returns the desired kernel state apart from the rules.
     pub(super) fn wanted_fabric(&self, state: &State) -> Fabric {
         let mut containers = BTreeMap::new();
         for record in state.attached.values() {
@@ -80,7 +83,7 @@ impl HostNetwork {
         fabric
     }
 
-    /// Writes the rules as one transaction, if they have to change.
+    /// Writes the rules in one transaction if they have changed.
     pub(super) async fn write_rules(&self, state: &mut State) -> Result<(), NetworkError> {
         let basis = self.basis(state);
         state.guard = match state.rules.turn(basis) {
@@ -89,7 +92,7 @@ impl HostNetwork {
             Change::Steps(steps) => match self.write_steps(steps, &state.guard).await {
                 Ok(guard) => guard,
                 Err(error) => {
-                    tracing::warn!(%error, "a change of the rules was refused; all of them are written");
+                    tracing::warn!(%error, "an incremental update of the nftables rules failed; rewriting the whole table");
                     self.write_whole(state.rules.rules()).await?
                 }
             },
@@ -98,7 +101,7 @@ impl HostNetwork {
         Ok(())
     }
 
-    /// What the rules are made of.
+    /// Collects the inputs from which the rules are generated.
     fn basis(&self, state: &State) -> Basis {
         let attachments = || state.attached.values().map(|record| &record.attachment);
         Basis {
@@ -112,25 +115,27 @@ impl HostNetwork {
         }
     }
 
-    /// Bytes of the whole document of rules.
+    /// Returns the size of the complete nftables document in bytes.
     pub(crate) async fn document_bytes(&self) -> usize {
         self.shared.state.lock().await.rules.rules().document().len()
     }
 
-    /// What the view wants and this host lacks.
+    /// Returns an error message if the view needs an overlay but this host has no usable underlay
+    /// address.
     pub(super) fn missing(&self, state: &State) -> Option<String> {
         crate::rules::desired::own(&self.view()).filter(|_| !local::is_alone(&self.view()))?;
         match self.underlay() {
-            None => Some("the address of this host that other hosts reach is not known, or not an IPv4 address".to_owned()),
+            None => Some("this host's advertised address is unknown or is not an IPv4 address".to_owned()),
             Some(address) if state.underlay.is_none() || state.is_address_lost => {
-                Some(format!("no interface of this host has its address {address}"))
+                Some(format!("no interface of this host has the advertised address {address}"))
             }
             Some(_) => None,
         }
     }
 
-    /// Finds the interface for the overlay. An advertised address that is on no interface is taken for a public address behind 1:1 NAT,
-    /// unless an interface has had it before: then the host has lost it.
+    /// Finds the interface for the overlay. An advertised address that is on no interface is
+    /// assumed to be a public address behind 1:1 NAT, unless an interface had it before, in which
+    /// case the host has lost it.
     pub(super) async fn find_underlay(&self, state: &mut State, seen: &kernel::Seen) -> Option<Underlay> {
         state.is_address_lost = false;
         let file = self.shared.config.dir.join("local-address");
@@ -138,7 +143,7 @@ impl HostNetwork {
         let was_local = std::fs::read_to_string(&file).is_ok_and(|saved| saved == address.to_string());
         if let Some(underlay) = seen.underlay(address) {
             if !was_local && let Err(error) = std::fs::write(&file, address.to_string()) {
-                tracing::warn!(%error, "the address of this host could not be saved");
+                tracing::warn!(%error, "failed to save this host's address");
             }
             return Some(underlay);
         }
@@ -151,7 +156,7 @@ impl HostNetwork {
         kernel::underlay_behind_nat(&self.shared.handle, seen, address, peer).await
     }
 
-    /// Changes the report, if it differs then.
+    /// Updates the status report and notifies its receivers if it changed.
     pub(super) fn tell(&self, state: &State, change: impl FnOnce(&mut NodeNetwork)) {
         self.shared.report.send_if_modified(|report| {
             let old = report.clone();
@@ -169,7 +174,7 @@ fn forwards(attachment: &Attachment) -> impl Iterator<Item = Forward> + '_ {
     })
 }
 
-/// Says what steps were about, for people.
+/// Summarizes operations for messages, such as "2 routes".
 pub(super) fn words(steps: &[fabric::Operation]) -> Vec<String> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     steps.iter().for_each(|step| *counts.entry(step.noun()).or_default() += 1);

@@ -1,4 +1,5 @@
-//! What a host does while no manager tells it which others are lost: it asks them itself, and leaves out those that it does not reach.
+//! Failure detection while the node is disconnected from the managers, which normally report lost
+//! nodes. The host pings its peers itself and stops sending connections to unreachable ones.
 
 use std::sync::atomic::Ordering;
 
@@ -6,12 +7,13 @@ use super::*;
 use crate::echo;
 
 impl HostNetwork {
-    /// Says whether the managers are away: views then stay as they are, however many hosts are lost.
+    /// Sets whether the node is disconnected from the managers. While it is, no view updates
+    /// arrive, even if nodes fail.
     pub fn set_alone(&self, is_alone: bool) {
         self.shared.is_alone.store(is_alone, Ordering::Relaxed);
     }
 
-    /// Asks the other hosts that are to be asked, and carries out what their answers mean.
+    /// Pings the peers that need checking and applies the results.
     pub(super) async fn ask_hosts(&self) {
         let is_alone = self.shared.is_alone.load(Ordering::Relaxed);
         let asked = {
@@ -23,7 +25,7 @@ impl HostNetwork {
             let hosts = asked.clone();
             match tokio::task::spawn_blocking(move || echo::answering(&hosts)).await {
                 Ok(Ok(hosts)) => answered = hosts,
-                error => return tracing::debug!(?error, "the other hosts could not be asked"),
+                error => return tracing::debug!(?error, "failed to ping the other nodes"),
             }
         }
         let mut state = self.shared.state.lock().await;
@@ -31,16 +33,16 @@ impl HostNetwork {
         self.leave_out(&mut state).await;
     }
 
-    /// Applies the view anew where other hosts are silent now than when it was applied.
+    /// Applies the view again if the set of unreachable peers has changed it.
     async fn leave_out(&self, state: &mut State) {
         let (old, new) = (self.view(), state.view());
         if state.closed || Arc::ptr_eq(&old, &new) || old == new {
             return;
         }
-        tracing::warn!("without managers, this host chooses which others it sends connections to: those that answer");
+        tracing::warn!("peer reachability changed while no manager was connected; sending connections only to reachable nodes");
         self.shared.view.send_replace(Arc::clone(&new));
         if let Err(error) = self.settle(state).await {
-            tracing::warn!(%error, "the network is not as the last view wants it yet");
+            tracing::warn!(%error, "failed to apply the last network view; retrying");
         }
         self.forget_connections(gone(&old, &new), Which::LedByUdp).await;
     }

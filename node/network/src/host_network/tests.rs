@@ -1,4 +1,4 @@
-//! Real host networks in namespaces of their own: needs root and `nft`.
+//! Tests of real host networks in their own namespaces. They require root and `nft`.
 
 mod hostile;
 mod one_host;

@@ -1,4 +1,4 @@
-//! Gives the name service's address to the host's loopback interface.
+//! Adds the DNS server's address to the host's loopback interface.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -8,15 +8,15 @@ use rtnetlink::Error;
 use crate::NetworkError;
 use crate::places::LOOPBACK;
 
-/// Sees to it that the loopback interface of this network namespace has an address.
+/// Ensures that the loopback interface of this network namespace has `address`.
 ///
-/// Its scope is the host: with a wider one the kernel would take it as the source of the host's own packets to containers, whose links
-/// have no address.
+/// The address has host scope. With a wider scope, the kernel would use it as the source of the
+/// host's own packets to containers, whose veth interfaces have no address.
 ///
 /// # Errors
-/// When the kernel refuses.
+/// Fails if the kernel rejects the request.
 pub async fn ensure_address(address: Ipv4Addr) -> Result<(), NetworkError> {
-    let (connection, handle, _) = rtnetlink::new_connection().map_err(NetworkError::kernel("opening netlink for the name service"))?;
+    let (connection, handle, _) = rtnetlink::new_connection().map_err(NetworkError::kernel("opening a netlink socket for the DNS server"))?;
     let connection = tokio::spawn(connection);
     let mut request = handle.address().add(LOOPBACK, IpAddr::V4(address), 32);
     request.message_mut().header.scope = AddressScope::Host;
@@ -24,6 +24,6 @@ pub async fn ensure_address(address: Ipv4Addr) -> Result<(), NetworkError> {
     connection.abort();
     match added {
         Err(Error::NetlinkError(error)) if error.raw_code() == -rustix::io::Errno::EXIST.raw_os_error() => Ok(()),
-        added => added.map_err(NetworkError::kernel("giving the name service its address")),
+        added => added.map_err(NetworkError::kernel("adding the DNS server's address to the loopback interface")),
     }
 }

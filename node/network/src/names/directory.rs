@@ -1,8 +1,11 @@
-//! All names of a view, sorted by network, so that a question costs no walk over the services. Pure; made once for each view.
+//! An index of the DNS names in a view, grouped by network, so that a query does not scan all
+//! services. It is pure, is built once per view, and deals with names and addresses, not DNS
+//! messages.
 //!
-//! It knows names and addresses, not messages. Where names meet in a network, a service's own name hides aliases, and these hide host
-//! names of containers; equal ones share the name. What other hosts say of their plain containers counts last, after all of the asker's
-//! networks: one that was taken over takes no name from a service.
+//! When names collide in a network, a service name takes precedence over an alias, and an alias
+//! over a container's host name. Entries of equal priority share the name. The names that other
+//! hosts report for their standalone containers are considered last, after all of the client's
+//! networks, so a compromised host cannot take over a service's name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -24,17 +27,17 @@ struct Facts {
     internal: bool,
 }
 
-/// What a name stands for in a network.
+/// The addresses of one name in a network.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Entry {
     rank: Rank,
-    /// Behind the name itself.
+    /// The addresses of the name itself.
     addresses: Vec<Ipv4Addr>,
-    /// Behind `tasks.` and the name.
+    /// The addresses of `tasks.<name>`.
     tasks: Vec<Ipv4Addr>,
 }
 
-/// Which of two equal names counts: the larger.
+/// The priority of a name. If two names collide, the higher priority wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     Lent,
@@ -43,30 +46,31 @@ enum Rank {
     Service,
 }
 
-/// Whether questions for names of the world may leave.
+/// Whether a client's queries for external names may be forwarded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum WayOut {
-    /// They may.
+    /// Queries are forwarded.
     Open,
-    /// The asker is in internal networks only.
+    /// The client is attached only to internal networks.
     Closed,
-    /// The view does not know the asker's networks yet.
+    /// The client's networks are not in the view yet.
     Unknown,
 }
 
-/// Who has an address.
+/// The result of a reverse lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Owner<'a> {
-    /// A name that the asker may know.
+    /// The address has a name that is visible to the client.
     Name(&'a str),
-    /// Nobody whom the asker may know; but the address is the cluster's, and the world has no name for it.
+    /// The address belongs to the cluster but has no name that is visible to the client. Upstream
+    /// servers cannot resolve it either.
     Hidden,
-    /// The address is none of the cluster's.
+    /// The address is outside the cluster.
     Foreign,
 }
 
 impl Directory {
-    /// The names of a view.
+    /// Builds the index of a view.
     #[must_use]
     pub fn of(items: &ViewItems) -> Self {
         let mut directory = Self::default();
@@ -86,7 +90,8 @@ impl Directory {
         directory
     }
 
-    /// This host knows its own plain containers better than the managers do.
+    /// Adds the standalone containers of other hosts. This host's own are skipped, because its
+    /// local information is more current than the managers'.
     fn add_lent(&mut self, network: &NetworkView) {
         let known = self.names.entry(network.id).or_default();
         for (address, names) in network.names.iter().filter(|(address, _)| !network.lent.iter().any(|(_, own)| own.contains(**address))) {
@@ -98,7 +103,7 @@ impl Directory {
 
     fn add(&mut self, service: &ServiceView, part: &ServiceNetworkView) {
         let tasks: Vec<Ipv4Addr> = part.endpoints.iter().map(|endpoint| endpoint.address).collect();
-        // A service that waits for its VIP can be reached meanwhile.
+        // A service that has no VIP yet resolves to its tasks.
         let vip = part.vip.filter(|_| service.mode == EndpointMode::Vip);
         let addresses = vip.map_or_else(|| tasks.clone(), |vip| vec![vip]);
         if let Some(vip) = vip {
@@ -115,9 +120,11 @@ impl Directory {
         put(names, &service.name, Entry { rank: Rank::Service, addresses, tasks });
     }
 
-    /// The addresses behind a name in lower case, as far as somebody in these networks may know them. None when there is no such name.
+    /// Returns the addresses of a lowercase name as seen from `networks`, or `None` if the name
+    /// does not exist there.
     pub(super) fn addresses(&self, name: &str, networks: &[NetworkId]) -> Option<&[Ipv4Addr]> {
-        // Never with a network's name behind it: a network may be called `net`.
+        // A standalone container's name is never qualified with a network name, because a network
+        // may be called `net`.
         let lent = || self.entry(name, networks, Rank::Lent).map(|entry| entry.addresses.as_slice());
         self.plain(name, networks).or_else(lent).or_else(|| {
             let (front, last) = name.rsplit_once('.')?;
@@ -126,7 +133,7 @@ impl Directory {
         })
     }
 
-    /// The same for a name that does not end with a network's name.
+    /// Resolves a name that has no network suffix.
     fn plain(&self, name: &str, networks: &[NetworkId]) -> Option<&[Ipv4Addr]> {
         let own = self.entry(name, networks, Rank::Host).map(|entry| entry.addresses.as_slice());
         own.or_else(|| Some(self.entry(name.strip_prefix("tasks.")?, networks, Rank::Alias)?.tasks.as_slice()))
@@ -136,7 +143,7 @@ impl Directory {
         networks.iter().filter_map(|network| self.names.get(network)?.get(name)).find(|entry| entry.rank >= least)
     }
 
-    /// Whose an address is, as far as somebody in these networks may know it.
+    /// Returns the owner of an address as seen from `networks`.
     pub(super) fn owner(&self, address: Ipv4Addr, networks: &[NetworkId]) -> Owner<'_> {
         match self.owners.get(&address) {
             Some((network, name)) if networks.contains(network) => Owner::Name(name),
@@ -146,7 +153,7 @@ impl Directory {
         }
     }
 
-    /// Whether questions of somebody in these networks may leave the cluster.
+    /// Returns whether queries from a client in `networks` may be forwarded upstream.
     pub(super) fn way_out(&self, networks: &[NetworkId]) -> WayOut {
         let known = || networks.iter().filter_map(|id| self.networks.get(id));
         if networks.is_empty() || known().any(|facts| !facts.internal) {

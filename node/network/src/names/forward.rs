@@ -1,7 +1,7 @@
-//! Passes a query on to the host's resolvers, byte for byte but for its id, one resolver after the other.
+//! Forwards a query to the upstream DNS servers one at a time, unchanged except for its ID.
 //!
-//! Each query has a random id and a socket of its own, and only an answer with that id and the same question counts: nobody who cannot
-//! read the traffic can slip an answer in.
+//! Each query uses a random ID and its own socket, and only a response with the same ID and
+//! question is accepted. This protects against spoofed responses from off-path attackers.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -14,33 +14,35 @@ use tokio::time::timeout;
 
 use super::frame;
 
-/// How long each resolver has.
+/// The timeout for each upstream server.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// How a query came, and so is passed on.
+/// The transport on which a query arrived and on which it is forwarded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Transport {
-    /// As a datagram.
+    /// UDP.
     Udp,
-    /// On a stream.
+    /// TCP.
     Tcp,
 }
 
-/// The answer of the first resolver that settles the question; else what another said; none when none answers.
+/// Returns the first conclusive response from an upstream server. If there is none, returns the
+/// first error response, or `None` if no server responds.
 pub(super) async fn forward(query: &[u8], question: &Query, upstreams: &[SocketAddr], transport: Transport) -> Option<Vec<u8>> {
     let mut unsettled = None;
     for upstream in upstreams {
         match timeout(PATIENCE, ask(query, question, *upstream, transport)).await {
             Ok(Ok(answer)) if settles(&answer) => return Some(answer),
             Ok(Ok(answer)) => unsettled = unsettled.or(Some(answer)),
-            Ok(Err(error)) => tracing::debug!(%error, %upstream, "a resolver of the host failed"),
-            Err(_) => tracing::debug!(%upstream, "a resolver of the host did not answer in time"),
+            Ok(Err(error)) => tracing::debug!(%error, %upstream, "query to an upstream DNS server failed"),
+            Err(_) => tracing::debug!(%upstream, "query to an upstream DNS server timed out"),
         }
     }
     unsettled
 }
 
-/// Another resolver may know what this one could not or would not say.
+/// Returns whether a response is final. After SERVFAIL, REFUSED or NOTIMP, another server may still
+/// resolve the query.
 fn settles(answer: &[u8]) -> bool {
     let code = Header::from_bytes(answer).map(|header| header.metadata.response_code);
     !matches!(code, Ok(ResponseCode::ServFail | ResponseCode::Refused | ResponseCode::NotImp))
@@ -83,7 +85,8 @@ async fn ask_tcp(query: &[u8], fits: impl Fn(&[u8]) -> bool, upstream: SocketAdd
     }
 }
 
-/// Whether these bytes answer the question. Some servers leave it out when they refuse.
+/// Returns whether `bytes` is a response to the query. Some servers omit the question in error
+/// responses.
 fn answers(bytes: &[u8], id: u16, question: &Query) -> bool {
     let mut decoder = BinDecoder::new(bytes);
     let Ok(Header { metadata, counts }) = Header::read(&mut decoder) else { return false };
@@ -97,7 +100,7 @@ fn answers(bytes: &[u8], id: u16, question: &Query) -> bool {
     }
 }
 
-/// The message with another id.
+/// Replaces the ID of a message.
 fn with_id(mut message: Vec<u8>, id: u16) -> Vec<u8> {
     if let Some(place) = message.first_chunk_mut() {
         *place = id.to_be_bytes();

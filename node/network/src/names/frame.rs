@@ -1,4 +1,4 @@
-//! Messages on a stream: each has its length in front of it.
+//! The framing of DNS messages over TCP, where each message is prefixed with its length.
 
 use std::io;
 
@@ -12,7 +12,8 @@ pub(super) async fn read(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     Ok(message)
 }
 
-/// Writes a message, in one piece: some programs expect the length and the rest together.
+/// Writes a message with a single write, because some programs expect the length and the message
+/// together.
 pub(super) async fn write(stream: &mut TcpStream, message: &[u8]) -> io::Result<()> {
     let length = u16::try_from(message.len()).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
     stream.write_all(&[&length.to_be_bytes(), message].concat()).await

@@ -1,10 +1,11 @@
-//! How much may be under way at the same time: in all, and for each container, so that one cannot take every place of a host.
+//! Limits concurrent operations in total and per container, so that one container cannot use up a
+//! host's capacity.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Gives places.
+/// A concurrency limiter with a per-container limit.
 #[derive(Debug)]
 pub(super) struct Limiter {
     most: usize,
@@ -12,7 +13,7 @@ pub(super) struct Limiter {
     taken: Arc<Mutex<BTreeMap<Ipv4Addr, usize>>>,
 }
 
-/// A place. Dropped, it is free again.
+/// A permit for one operation. It is released when dropped.
 #[derive(Debug)]
 pub(super) struct Place {
     asker: Ipv4Addr,
@@ -20,12 +21,12 @@ pub(super) struct Place {
 }
 
 impl Limiter {
-    /// Of `most` places, each container may have a quarter.
+    /// Creates a limiter with `most` permits, of which each container may hold a quarter.
     pub(super) fn new(most: usize) -> Self {
         Self { most, most_each: most / 4, taken: Arc::default() }
     }
 
-    /// A place, when one is free.
+    /// Returns a permit, or `None` if the total or the container's limit is reached.
     pub(super) fn take(&self, asker: Ipv4Addr) -> Option<Place> {
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
         let own = taken.get(&asker).copied().unwrap_or(0);

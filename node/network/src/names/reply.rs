@@ -1,4 +1,5 @@
-//! A reply on its way: what it says, and how much of it fits. Pure; `verdict` makes them, the loops send them.
+//! Builds, encodes and truncates DNS responses. The code is pure: `verdict` creates the responses,
+//! and the UDP and TCP servers send them.
 
 use std::net::Ipv4Addr;
 
@@ -6,24 +7,25 @@ use hickory_proto::op::{Edns, Message, Metadata, Query, ResponseCode};
 use hickory_proto::rr::rdata::{A, PTR};
 use hickory_proto::rr::{Name, RData, Record};
 
-/// How long a container may keep an answer, in seconds: a service's tasks change.
+/// The TTL of records in seconds. It is short because a service's tasks change.
 const TTL: u32 = 2;
-/// The least and the largest datagram that is sent to who names its size; the largest crosses any link in one piece.
+/// The lower and upper limit on the UDP payload size that a client may request with EDNS. The upper
+/// limit avoids IP fragmentation.
 const SIZES: (u16, u16) = (512, 1232);
-/// Size of an address record whose name is a pointer to the question's.
+/// The size of an A record whose name is a compression pointer to the question.
 const RECORD: usize = 16;
 
-/// A reply.
+/// A DNS response that has not been encoded yet.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Reply {
-    /// What it says.
+    /// The response message.
     pub message: Message,
-    /// How many bytes a datagram to the asker may have.
+    /// The maximum size of a UDP response to this client.
     pub payload: u16,
 }
 
 impl Reply {
-    /// To a query of which no more than its header is known.
+    /// Creates a response to a query of which only the header was parsed.
     pub(super) fn to_header(query: &Metadata, code: ResponseCode) -> Self {
         let mut message = Message::response(query.id, query.op_code);
         message.metadata = Metadata::response_from_request(query);
@@ -32,7 +34,7 @@ impl Reply {
         Self { message, payload: SIZES.0 }
     }
 
-    /// To a query, without answers.
+    /// Creates a response to a query, without answer records.
     pub(super) fn to(query: &Message, code: ResponseCode) -> Self {
         let mut reply = Self::to_header(&query.metadata, code);
         reply.message.queries.clone_from(&query.queries);
@@ -45,42 +47,44 @@ impl Reply {
         reply
     }
 
-    /// From who knows: the view has all names of the cluster.
+    /// Sets the authoritative flag, which applies because the view holds all names of the cluster.
     pub(super) fn authoritative(mut self) -> Self {
         self.message.metadata.authoritative = true;
         self
     }
 
-    /// With these addresses as answers.
+    /// Adds an A record for each address.
     pub(super) fn with_addresses(mut self, name: &Name, addresses: impl Iterator<Item = Ipv4Addr>) -> Self {
         self.message.answers.extend(addresses.map(|address| Record::from_rdata(name.clone(), TTL, RData::A(A(address)))));
         self
     }
 
-    /// With a host's name as answer.
+    /// Adds a PTR record.
     pub(super) fn with_host(mut self, name: &Name, host: Name) -> Self {
         self.message.answers.push(Record::from_rdata(name.clone(), TTL, RData::PTR(PTR(host))));
         self
     }
 
-    /// The question that it repeats.
+    /// Returns the question that the response echoes.
     pub(super) fn question(&self) -> Option<&Query> {
         self.message.queries.first()
     }
 
-    /// Its bytes as a datagram: with as many answers as fit, and the mark that there are more. Empty when it cannot be written.
+    /// Encodes the response for UDP with as many answers as fit, setting the TC flag if any are
+    /// dropped. Returns no bytes if encoding fails.
     pub(super) fn datagram(self) -> Vec<u8> {
         let limit = usize::from(self.payload);
         encode(self.message, limit)
     }
 
-    /// Its bytes on a stream.
+    /// Encodes the response for TCP.
     pub(super) fn stream(self) -> Vec<u8> {
         encode(self.message, usize::from(u16::MAX))
     }
 }
 
-/// Answers that do not fit are left out, but as many as fit stay: some resolvers do not ask again over TCP and use what there is.
+/// Encodes a message in at most `limit` bytes. It keeps as many answers as fit, because some
+/// resolvers use a truncated response instead of retrying over TCP.
 fn encode(mut message: Message, limit: usize) -> Vec<u8> {
     cut(&mut message, limit / RECORD);
     loop {

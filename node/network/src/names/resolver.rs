@@ -1,4 +1,5 @@
-//! What both loops share: who asks, the names of the latest view, and how much is under way.
+//! The state shared by the UDP and TCP servers: the client lookup, the name index of the latest
+//! view and the concurrency limits.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,32 +14,33 @@ use super::reply::Reply;
 use super::upstreams::Upstreams;
 use super::verdict::{Asker, Verdict, judge};
 
-/// Questions that wait for the host's resolvers.
+/// The maximum number of queries that wait for upstream servers.
 const FORWARDS: usize = 256;
-/// Open TCP connections.
+/// The maximum number of open TCP connections.
 const CONNECTIONS: usize = 64;
 
-/// What is known of a container that asks.
+/// The information needed to answer a container's query.
 #[derive(Debug, Clone)]
 pub struct Client {
-    /// Its networks, in its service's order.
+    /// The container's networks, in the order of its service's spec.
     pub networks: Vec<NetworkId>,
-    /// The node's view. The same `Arc` until it changes: names are sorted once for each.
+    /// The node's view. It must be the same `Arc` until the view changes, because the name index is
+    /// rebuilt for each new `Arc`.
     pub view: Arc<ViewItems>,
-    /// Who is asked for names of the world; the host's resolvers when there are none.
+    /// The upstream DNS servers for external names. If empty, the host's DNS servers are used.
     pub servers: Vec<SocketAddr>,
 }
 
-/// Tells what is known of an address; none when it is no container's.
+/// Looks up the client that has an address. Returns `None` if the address is not a container's.
 pub(super) type Lookup = dyn Fn(Ipv4Addr) -> Option<Client> + Send + Sync;
 
-/// What both loops share.
+/// The state shared by the UDP and TCP servers.
 pub(super) struct Resolver {
     lookup: Arc<Lookup>,
     upstreams: Upstreams,
-    /// Places of questions that are passed on.
+    /// Limits the number of forwarded queries.
     pub(super) forwards: Limiter,
-    /// Places of connections.
+    /// Limits the number of TCP connections.
     pub(super) connections: Limiter,
     sorted: Mutex<Option<(Arc<ViewItems>, Arc<Directory>)>>,
 }
@@ -49,10 +51,11 @@ impl Resolver {
         Self { lookup, upstreams, forwards, connections, sorted: Mutex::default() }
     }
 
-    /// What to do with a query. Bytes of strangers are read by a library: should it fail, this query is lost, not the name service.
+    /// Decides how to handle a query. A library parses the untrusted bytes, so a panic is caught
+    /// and drops only this query instead of stopping the server.
     pub(super) fn judge(&self, asker: Ipv4Addr, query: &[u8]) -> Verdict {
         catch_unwind(AssertUnwindSafe(|| self.decide(asker, query))).unwrap_or_else(|_| {
-            tracing::error!(%asker, "a query made the name service fail");
+            tracing::error!(%asker, "the DNS server panicked while handling a query");
             Verdict::Ignore
         })
     }
@@ -63,7 +66,7 @@ impl Resolver {
         judge(query, Some(Asker { networks: &client.networks, directory: &directory }))
     }
 
-    /// The names of a view, sorted when it is new.
+    /// Returns the name index of a view, building it if the view is new.
     fn directory(&self, items: Arc<ViewItems>) -> Arc<Directory> {
         let mut sorted = self.sorted.lock().unwrap_or_else(PoisonError::into_inner);
         match &*sorted {
@@ -76,7 +79,8 @@ impl Resolver {
         }
     }
 
-    /// What the container's own name servers say, or else the host's resolvers; none when they say nothing. `failure` repeats the question.
+    /// Forwards a query to the container's own upstream servers, or else to the host's. Returns
+    /// `None` if none responds. The question is taken from `failure`.
     pub(super) async fn forward(&self, asker: Ipv4Addr, query: &[u8], failure: &Reply, transport: Transport) -> Option<Vec<u8>> {
         let own = (self.lookup)(asker).map(|client| client.servers).filter(|servers| !servers.is_empty());
         if let Some(servers) = own {

@@ -1,4 +1,4 @@
-//! The loop that answers over TCP: for answers that do not fit in a datagram.
+//! Serves DNS over TCP, which clients use for responses that do not fit in a datagram.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -13,12 +13,12 @@ use super::resolver::Resolver;
 use super::verdict::Verdict;
 use super::{container, frame};
 
-/// How long a connection may wait for its next query, or for an answer to be taken.
+/// The timeout for reading the next query and for writing a response.
 const IDLE: Duration = Duration::from_secs(10);
-/// Before the next try, when no connection can be accepted.
+/// The delay before retrying after `accept` fails.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Answers until it is dropped; connections end with it.
+/// Serves queries until the future is dropped, which also closes all connections.
 pub(super) async fn serve(listener: TcpListener, resolver: Arc<Resolver>) {
     let mut connections = JoinSet::new();
     loop {
@@ -34,7 +34,7 @@ pub(super) async fn serve(listener: TcpListener, resolver: Arc<Resolver>) {
                 }
             }
             Err(error) => {
-                tracing::debug!(%error, "the name service could not accept a connection");
+                tracing::debug!(%error, "the DNS server failed to accept a connection");
                 tokio::time::sleep(PAUSE).await;
             }
         }
@@ -42,7 +42,7 @@ pub(super) async fn serve(listener: TcpListener, resolver: Arc<Resolver>) {
     }
 }
 
-/// One query after the other, until either side has enough.
+/// Serves queries one at a time until the connection closes, fails or times out.
 async fn converse(mut stream: TcpStream, asker: Ipv4Addr, resolver: &Resolver) {
     while let Ok(Ok(query)) = timeout(IDLE, frame::read(&mut stream)).await {
         let Some(answer) = reply(&query, asker, resolver).await else { return };

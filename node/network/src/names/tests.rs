@@ -1,4 +1,5 @@
-//! Tests of the name service: a small cluster as its view, tables of what is answered, and real sockets.
+//! Tests of the DNS server with a small cluster as its view: tables of expected responses, and
+//! tests over real sockets.
 
 mod bytes;
 mod sockets;
@@ -16,7 +17,7 @@ use hickory_proto::rr::{Name, RData, RecordType};
 
 const FRONT: NetworkId = NetworkId::from_bits(2);
 const BACK: NetworkId = NetworkId::from_bits(3);
-/// Internal.
+/// An internal network.
 const VAULT: NetworkId = NetworkId::from_bits(4);
 const UNKNOWN: NetworkId = NetworkId::from_bits(99);
 
@@ -31,7 +32,7 @@ fn network(id: NetworkId, name: &str, subnet: &str, internal: bool) -> ViewItem 
     })
 }
 
-/// A service in one network, with tasks at the addresses after `first`.
+/// Returns a service's view in one network, with tasks at the addresses after `first`.
 fn part(network: NetworkId, name: &str, first: &str, tasks: u32, vip: Option<&str>, aliases: &[&str]) -> ServiceNetworkView {
     let first = u32::from(first.parse::<Ipv4Addr>().unwrap());
     let endpoint = |slot| EndpointView { address: Ipv4Addr::from(first + slot), hostname: format!("{name}.{slot}"), replica: None };
@@ -96,7 +97,7 @@ fn query_with_payload(name: &str, kind: RecordType, payload: u16) -> Message {
     message
 }
 
-/// What a message answers, as words.
+/// Returns the answer records of a message as text.
 fn told(message: &Message) -> Vec<String> {
     let word = |data: &RData| match data {
         RData::A(address) => address.to_string(),

@@ -1,4 +1,5 @@
-//! The loop that answers datagrams. Names of the cluster are answered at once; questions for the world wait beside it.
+//! Serves DNS over UDP. Cluster names are answered immediately, and external names are forwarded in
+//! background tasks.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,12 +13,12 @@ use super::forward::Transport;
 use super::resolver::Resolver;
 use super::verdict::Verdict;
 
-/// More than any query has.
+/// The size of the receive buffer, which is larger than any query.
 const QUERY: usize = 4096;
-/// Before the next try, when the socket cannot be read.
+/// The delay before retrying after a receive error.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Answers until it is dropped; what is under way ends with it.
+/// Serves queries until the future is dropped, which also cancels all forwarded queries.
 pub(super) async fn serve(socket: UdpSocket, resolver: Arc<Resolver>) {
     let socket = Arc::new(socket);
     let mut forwards = JoinSet::new();
@@ -26,7 +27,7 @@ pub(super) async fn serve(socket: UdpSocket, resolver: Arc<Resolver>) {
         match socket.recv_from(&mut buffer).await {
             Ok((length, from)) => take(&socket, &resolver, &mut forwards, &buffer[..length], from).await,
             Err(error) => {
-                tracing::debug!(%error, "the name service could not read a datagram");
+                tracing::debug!(%error, "the DNS server failed to receive a datagram");
                 tokio::time::sleep(PAUSE).await;
             }
         }
@@ -55,6 +56,6 @@ async fn send(socket: &UdpSocket, answer: &[u8], to: SocketAddr) {
     if !answer.is_empty()
         && let Err(error) = socket.send_to(answer, to).await
     {
-        tracing::debug!(%error, %to, "an answer of the name service was not sent");
+        tracing::debug!(%error, %to, "the DNS server failed to send a response");
     }
 }

@@ -1,4 +1,4 @@
-//! The host's resolvers: what its resolv.conf says now. The file is read again when it has changed.
+//! The host's upstream DNS servers from resolv.conf. The file is read again whenever it changes.
 
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt as _;
@@ -11,10 +11,10 @@ use hickory_proto::rr::{Name, RecordType};
 use super::forward::{Transport, forward};
 use super::{PORT, RESOLVER, ROOT_QUERY};
 
-/// As many as the C library heeds.
+/// The maximum number of servers, which is the same as in the C library.
 const MOST: usize = 3;
 
-/// Who is asked for names of the world. Clones share what was read.
+/// The DNS servers to which external names are forwarded. Clones share the same state.
 #[derive(Debug, Clone)]
 pub struct Upstreams {
     file: Option<PathBuf>,
@@ -25,33 +25,34 @@ pub struct Upstreams {
 struct Read {
     stamp: Option<Stamp>,
     servers: Vec<SocketAddr>,
-    /// Whether the last query got a response. It is `None` until one has, because a host may have no DNS servers on purpose.
+    /// Whether the last query got a response. It is `None` until one has, because a host may have
+    /// no DNS servers on purpose.
     responded: Option<bool>,
 }
 
-/// What differs when a file has been written or replaced: time of change, its nanoseconds, size and inode.
+/// Identifies a version of a file: modification time in seconds and nanoseconds, size and inode.
 type Stamp = (i64, i64, u64, u64);
 
 impl Upstreams {
-    /// Those of the host.
+    /// Uses the servers in the host's `/etc/resolv.conf`.
     #[must_use]
     pub fn of_host() -> Self {
         Self::of_file("/etc/resolv.conf")
     }
 
-    /// Those that a file in the form of resolv.conf names.
+    /// Uses the servers in a file in resolv.conf format.
     #[must_use]
     pub fn of_file(path: impl Into<PathBuf>) -> Self {
         Self { file: Some(path.into()), read: Arc::default() }
     }
 
-    /// Always these.
+    /// Uses a fixed list of servers.
     #[must_use]
     pub fn fixed(servers: Vec<SocketAddr>) -> Self {
         Self { file: None, read: Arc::new(Mutex::new(Read { servers, ..Read::default() })) }
     }
 
-    /// Whom to ask now, in order. While the file cannot be read, those that it named last.
+    /// Returns the current servers in order. While the file is unreadable, the last list is used.
     pub(super) fn current(&self) -> Vec<SocketAddr> {
         let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(file) = &self.file
@@ -72,8 +73,9 @@ impl Upstreams {
         }
     }
 
-    /// Whether the servers still respond; `None` if they never have. A query is sent only after a container's query got no response,
-    /// to tell servers that are unreachable from one name that is slow.
+    /// Returns whether the servers still respond, or `None` if they never have. A test query is
+    /// sent only after a container's query got no response, to distinguish unreachable servers from
+    /// one slow name.
     pub(crate) async fn respond(&self) -> Option<bool> {
         if self.read.lock().unwrap_or_else(PoisonError::into_inner).responded? {
             return Some(true);
@@ -90,7 +92,8 @@ fn stamp(file: &Path) -> Option<Stamp> {
     Some((metadata.mtime(), metadata.mtime_nsec(), metadata.size(), metadata.ino()))
 }
 
-/// The servers that a resolv.conf names, without this one: it would ask itself for ever.
+/// Parses the servers of a resolv.conf. The cluster's own DNS server is skipped, because it would
+/// forward to itself forever.
 fn parse(text: &str) -> Vec<SocketAddr> {
     let server = |line: &str| {
         let mut words = line.split_whitespace();

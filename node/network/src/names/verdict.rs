@@ -1,7 +1,9 @@
-//! What to do with a query: reply, pass it on, or nothing. Pure; `resolver` asks, with what it knows of the asker.
+//! Decides whether to answer, forward or ignore a query. The code is pure, and `resolver` calls it
+//! with the client's information.
 //!
-//! A name of the cluster is never passed on, whatever the type asked for: otherwise each question for its IPv6 address would tell the
-//! world. From a container that is in internal networks only, nothing is passed on at all.
+//! A cluster name is never forwarded, regardless of the record type, because otherwise every AAAA
+//! query would leak it to the upstream servers. Nothing is forwarded for a container that is
+//! attached only to internal networks.
 
 use std::net::Ipv4Addr;
 
@@ -13,27 +15,27 @@ use hickory_proto::serialize::binary::BinDecodable as _;
 use super::directory::{Directory, Owner, WayOut};
 use super::reply::Reply;
 
-/// A container that asks.
+/// The networks and names that apply to a client's query.
 #[derive(Debug, Clone, Copy)]
 pub struct Asker<'a> {
-    /// Its networks, in its service's order.
+    /// The client's networks, in the order of its service's spec.
     pub networks: &'a [NetworkId],
-    /// All names that its node knows.
+    /// The index of all names on this node.
     pub directory: &'a Directory,
 }
 
-/// What to do with a query.
+/// The way in which a query is handled.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Verdict {
-    /// Send this.
+    /// Send this response.
     Reply(Reply),
-    /// Ask the host's resolvers; send this when they say nothing.
+    /// Forward the query, and send this response if no upstream server responds.
     Forward(Reply),
-    /// It is no query.
+    /// Ignore the message, because it is not a query.
     Ignore,
 }
 
-/// What to do with bytes from a container, or from somebody else.
+/// Decides how to handle a message. `asker` is `None` if the sender is not a container.
 #[must_use]
 pub fn judge(bytes: &[u8], asker: Option<Asker<'_>>) -> Verdict {
     let Ok(Header { metadata, counts }) = Header::from_bytes(bytes) else { return Verdict::Ignore };
@@ -45,7 +47,8 @@ pub fn judge(bytes: &[u8], asker: Option<Asker<'_>>) -> Verdict {
     if metadata.op_code != OpCode::Query {
         return refusal(ResponseCode::NotImp);
     }
-    // Counted before the rest is read: many questions in one message are an attack, and cost memory.
+    // The count is checked before parsing the rest, because an attacker could use many questions in
+    // one message to consume memory.
     if counts.queries != 1 {
         return refusal(ResponseCode::FormErr);
     }
@@ -78,7 +81,8 @@ fn answer(query: &Message, asker: Asker<'_>) -> Verdict {
     }
 }
 
-/// Addresses in an order that differs from query to query, so that clients that take the first spread.
+/// Builds a response with the addresses rotated by the query ID, which spreads the load of clients
+/// that use the first address.
 fn address_reply(query: &Message, question: &Query, addresses: &[Ipv4Addr]) -> Reply {
     let reply = Reply::to(query, ResponseCode::NoError).authoritative();
     if addresses.is_empty() || !matches!(question.query_type, RecordType::A | RecordType::ANY) {
@@ -98,7 +102,7 @@ fn host_reply(query: &Message, question: &Query, host: &str) -> Reply {
     }
 }
 
-/// The world's names.
+/// Handles a query for a name outside the cluster.
 fn elsewhere(query: &Message, asker: Asker<'_>) -> Verdict {
     match asker.directory.way_out(asker.networks) {
         WayOut::Open => Verdict::Forward(Reply::to(query, ResponseCode::ServFail)),
@@ -107,14 +111,15 @@ fn elsewhere(query: &Message, asker: Asker<'_>) -> Verdict {
     }
 }
 
-/// A name in lower case, with dots between its labels. None when a label has bytes that no name of the cluster has.
+/// Returns a name in lowercase with dots between its labels, or `None` if a label cannot occur in a
+/// cluster name.
 fn text(name: &Name) -> Option<String> {
     let plain = |label: &[u8]| std::str::from_utf8(label).ok().filter(|label| !label.contains('.')).map(str::to_ascii_lowercase);
     let labels: Option<Vec<String>> = name.iter().map(plain).collect();
     labels.map(|labels| labels.join("."))
 }
 
-/// The address that a name such as `4.3.2.10.in-addr.arpa` asks for.
+/// Parses the address from a reverse lookup name such as `4.3.2.10.in-addr.arpa`.
 fn reversed(name: &str) -> Option<Ipv4Addr> {
     let parts: Vec<&str> = name.strip_suffix(".in-addr.arpa")?.rsplit('.').collect();
     parts.join(".").parse().ok()

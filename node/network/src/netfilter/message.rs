@@ -1,4 +1,4 @@
-//! Netfilter's netlink messages as bytes. Pure.
+//! Pure functions that encode and decode netfilter netlink messages.
 
 /// `NLM_F_REQUEST`.
 pub(crate) const REQUEST: u16 = 1;
@@ -10,7 +10,7 @@ pub(crate) const DUMP: u16 = 0x300;
 pub(crate) const CREATE: u16 = 0x400;
 /// `NLM_F_APPEND`.
 pub(crate) const APPEND: u16 = 0x800;
-/// `NFNL_SUBSYS_NFTABLES`: the upper byte of the kinds of its messages.
+/// `NFNL_SUBSYS_NFTABLES`, the high byte of all nftables message types.
 pub(crate) const NFTABLES: u16 = 10;
 /// `NFNL_MSG_BATCH_*`.
 const BATCH_BEGIN: u16 = 16;
@@ -18,28 +18,29 @@ const BATCH_END: u16 = 17;
 const ERROR: u16 = 2;
 const DONE: u16 = 3;
 const HEADER: usize = 16;
-/// Family, version and a number: what each netfilter message has before its attributes.
+/// The size of `nfgenmsg` (family, version and resource ID), which precedes the attributes of every
+/// netfilter message.
 const PREFIX: usize = 4;
 const AF_INET: u8 = 2;
-/// The bits of an attribute's type that are flags.
+/// `NLA_F_NESTED`, and the mask that removes the flags from an attribute's type.
 const NESTED: u16 = 0x8000;
 const TYPE_MASK: u16 = 0x3fff;
 
-/// One message of an answer.
+/// One message of a response.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Answer<'a> {
     /// The attributes of a message.
     Body(&'a [u8]),
-    /// The end, with an error's number or 0.
+    /// The end of the response, with an error number or 0.
     End(i32),
 }
 
-/// A whole message about IPv4.
+/// Encodes a complete message for the IPv4 family.
 pub(crate) fn request(kind: u16, flags: u16, sequence: u32, body: &[u8]) -> Vec<u8> {
     message(kind, flags, sequence, 0, body)
 }
 
-/// Messages about rules as one transaction. Its sequence number is 0.
+/// Wraps nftables messages in one transaction with sequence number 0.
 pub(crate) fn batch_of(messages: &[u8]) -> Vec<u8> {
     let edge = |kind| message(kind, REQUEST, 0, NFTABLES, &[]);
     [&edge(BATCH_BEGIN), messages, &edge(BATCH_END)].concat()
@@ -59,7 +60,7 @@ fn message(kind: u16, flags: u16, sequence: u32, subsystem: u16, body: &[u8]) ->
     bytes
 }
 
-/// An attribute.
+/// Encodes an attribute.
 pub(crate) fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     let length = u16::try_from(4 + value.len()).unwrap_or(u16::MAX);
     let mut bytes = Vec::with_capacity(4 + value.len() + 3);
@@ -70,22 +71,22 @@ pub(crate) fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// An attribute with a number, as netfilter reads them.
+/// Encodes a big-endian `u32` attribute.
 pub(crate) fn put_number(kind: u16, number: u32) -> Vec<u8> {
     attribute(kind, &number.to_be_bytes())
 }
 
-/// An attribute with a name.
+/// Encodes a NUL-terminated string attribute.
 pub(crate) fn put_text(kind: u16, text: &str) -> Vec<u8> {
     attribute(kind, &[text.as_bytes(), &[0]].concat())
 }
 
-/// An attribute that holds others.
+/// Encodes a nested attribute.
 pub(crate) fn nested(kind: u16, inner: &[Vec<u8>]) -> Vec<u8> {
     attribute(kind | NESTED, &inner.concat())
 }
 
-/// The messages of a datagram that answer the request with that sequence number.
+/// Parses the messages of a datagram that have this sequence number.
 pub(crate) fn answers(mut bytes: &[u8], sequence: u32) -> Vec<Answer<'_>> {
     let mut found = Vec::new();
     while let Some((length, kind, number)) = header(bytes) {
@@ -114,7 +115,7 @@ fn code(message: &[u8]) -> i32 {
     message.get(0..4).and_then(|bytes| bytes.try_into().ok()).map_or(0, i32::from_ne_bytes)
 }
 
-/// The value of the first attribute of a type.
+/// Returns the value of the first attribute of a type.
 pub(crate) fn find(mut bytes: &[u8], kind: u16) -> Option<&[u8]> {
     loop {
         let length = usize::from(u16::from_ne_bytes(bytes.get(0..2)?.try_into().ok()?));
@@ -127,7 +128,7 @@ pub(crate) fn find(mut bytes: &[u8], kind: u16) -> Option<&[u8]> {
     }
 }
 
-/// The number in an attribute, as netfilter writes them.
+/// Returns the value of a big-endian `u32` attribute.
 pub(crate) fn number(bytes: &[u8], kind: u16) -> Option<u32> {
     Some(u32::from_be_bytes(find(bytes, kind)?.try_into().ok()?))
 }

@@ -1,16 +1,17 @@
-//! A probe in bytes: what is sent, and how one is told from everything else that a raw socket hears. Pure.
+//! Pure functions that encode probes and recognize them among all packets that a raw socket
+//! receives.
 
 use super::{Nonce, Way};
 use crate::places::PROBE_MAGIC;
 
-/// Bytes of the headers of IP and UDP.
+/// The size of the IP and UDP headers.
 const HEADERS: usize = 28;
-/// Bytes of a small probe without headers.
+/// The payload size of a small probe.
 const SMALL: usize = 64;
-/// The largest datagram without headers.
+/// The maximum UDP payload size.
 const LARGEST: usize = 65_507;
 
-/// Which of the two.
+/// The two kinds of probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Size {
     Small,
@@ -26,7 +27,7 @@ impl Size {
     }
 }
 
-/// The payload of a probe: a full one fills a packet of `mtu` bytes.
+/// Builds the payload of a probe. A full-size probe fills a packet of `mtu` bytes.
 pub(super) fn payload(size: Size, nonce: &Nonce, mtu: u32) -> Vec<u8> {
     let mut payload = [PROBE_MAGIC.as_slice(), nonce, &[size.word()]].concat();
     let length = match size {
@@ -37,9 +38,10 @@ pub(super) fn payload(size: Size, nonce: &Nonce, mtu: u32) -> Vec<u8> {
     payload
 }
 
-/// Which probe of the way a packet is, its IP header included; none when it is no such probe.
+/// Returns the kind of probe that an IP packet contains, or `None` if it is not a probe of this
+/// exchange.
 pub(super) fn read(packet: &[u8], way: &Way) -> Option<Size> {
-    /// UDP's number in IP headers.
+    /// The IP protocol number of UDP.
     const UDP: u8 = 17;
     let first = *packet.first()?;
     if first >> 4 != 4 || *packet.get(9)? != UDP || packet.get(12..16)? != way.peer.octets() || packet.get(16..20)? != way.own.octets() {
@@ -62,7 +64,7 @@ mod tests {
 
     use super::*;
 
-    /// As `way`'s host hears it.
+    /// Builds a packet as the local host of `way` would receive it.
     fn packet(way: &Way, options: usize, payload: &[u8]) -> Vec<u8> {
         let words = 5 + options;
         let mut packet = vec![0; words * 4];

@@ -1,4 +1,5 @@
-//! Takes the overlay's port for a moment, to know that it is free; and when it is not, finds out who has it.
+//! Binds the overlay's port temporarily to check that it is free, and identifies its owner if it is
+//! not.
 
 use std::fs;
 use std::net::{Ipv4Addr, UdpSocket};
@@ -6,21 +7,21 @@ use std::net::{Ipv4Addr, UdpSocket};
 use futures::TryStreamExt as _;
 use netlink_packet_route::link::{InfoData, InfoVxlan, LinkAttribute, LinkInfo, LinkMessage};
 
-/// The port, until this is dropped.
+/// Keeps the port bound until it is dropped.
 #[derive(Debug)]
 pub struct Held {
     _socket: UdpSocket,
 }
 
-/// Takes a UDP port of this host.
+/// Binds a UDP port on this host.
 ///
 /// # Errors
-/// Who has it, or why it cannot be had, for people.
+/// Returns a message that names the port's owner or gives the bind error.
 pub async fn hold(port: u16) -> Result<Held, String> {
     match UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)) {
         Ok(socket) => Ok(Held { _socket: socket }),
-        Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => Err(format!("taken by {}", holder(port).await)),
-        Err(error) => Err(format!("not to be had: {error}")),
+        Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => Err(format!("in use by {}", holder(port).await)),
+        Err(error) => Err(format!("unavailable: {error}")),
     }
 }
 
@@ -34,7 +35,8 @@ async fn holder(port: u16) -> String {
     if devices.is_empty() { "another program".to_owned() } else { format!("the VXLAN device {}", devices.join(", ")) }
 }
 
-/// The numbers of the sockets that are bound to a port, from a table such as `/proc/net/udp`. The kernel's own have number 0.
+/// Returns the inodes of the sockets bound to a port, from a table such as `/proc/net/udp`. Kernel
+/// sockets have inode 0.
 fn sockets(table: &str, port: u16) -> Vec<u64> {
     let socket = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
@@ -44,7 +46,7 @@ fn sockets(table: &str, port: u16) -> Vec<u64> {
     table.lines().skip(1).filter_map(socket).collect()
 }
 
-/// The program that has a socket open.
+/// Returns the name and PID of the process that has a socket open.
 fn program(socket: u64) -> Option<String> {
     let wanted = format!("socket:[{socket}]");
     let has = |process: &fs::DirEntry| {
@@ -57,7 +59,7 @@ fn program(socket: u64) -> Option<String> {
     Some(format!("`{}` (process {})", name.trim(), process.file_name().to_string_lossy()))
 }
 
-/// The VXLAN devices that listen at a port.
+/// Returns the names of the VXLAN devices that use a port.
 async fn devices(port: u16) -> Vec<String> {
     let Ok((connection, handle, _)) = rtnetlink::new_connection() else { return Vec::new() };
     let connection = tokio::spawn(connection);

@@ -1,4 +1,5 @@
-//! The interface that the overlay's packets of a host leave from: where its device takes its own size from.
+//! Finds the interface through which a host sends overlay packets. The MTU of the VXLAN device is
+//! derived from it.
 
 use std::net::Ipv4Addr;
 
@@ -9,32 +10,34 @@ use crate::places::Places;
 /// An interface of this host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Interface {
-    /// Its name.
+    /// The interface name.
     pub name: String,
-    /// The address on it that the overlay's packets come from.
+    /// The source address of overlay packets.
     pub address: Ipv4Addr,
-    /// Its largest packet.
+    /// The MTU.
     pub mtu: u32,
 }
 
-/// The interface that has an address; none when the address is none of this host.
+/// Returns the interface that has an address, or `None` if the address does not belong to this
+/// host.
 ///
 /// # Errors
-/// When the kernel does not say.
+/// Fails if the interfaces cannot be listed.
 pub async fn interface(address: Ipv4Addr) -> Result<Option<Interface>, NetworkError> {
     Ok(overlay_interface(address, None).await?.filter(|interface| interface.address == address))
 }
 
-/// The interface that the overlay uses on a host that advertises an address. Behind 1:1 NAT no interface has that address; then it is the
-/// interface of the route to the address, or else of the route to `peer`.
+/// Returns the interface that the overlay uses on a host with this advertised address. Behind 1:1
+/// NAT no interface has that address, so the interface of the route to it is used, or else that of
+/// the route to `peer`.
 ///
 /// # Errors
-/// When the interfaces cannot be listed.
+/// Fails if the interfaces cannot be listed.
 pub async fn overlay_interface(advertised: Ipv4Addr, peer: Option<Ipv4Addr>) -> Result<Option<Interface>, NetworkError> {
-    let (connection, handle, _) = rtnetlink::new_connection().map_err(NetworkError::kernel("opening netlink for probes"))?;
+    let (connection, handle, _) = rtnetlink::new_connection().map_err(NetworkError::kernel("opening a netlink socket for connectivity probes"))?;
     let connection = tokio::spawn(connection);
     let find = async {
-        // No daemon has the empty tag: no device is looked for.
+        // No daemon has the empty tag, so no VXLAN device matches.
         let seen = kernel::see_links(&handle, &Places::of("")).await?;
         match seen.underlay(advertised) {
             Some(underlay) => Ok(Some(underlay)),

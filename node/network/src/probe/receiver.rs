@@ -1,4 +1,4 @@
-//! Hears the other host's probes, whoever has the port.
+//! Receives the other host's probes, regardless of which program owns the port.
 
 use std::time::Duration;
 
@@ -9,19 +9,20 @@ use super::datagram::{Size, read};
 use super::{Arrived, Way};
 use crate::NetworkError;
 
-/// The largest packet.
+/// The maximum size of an IP packet.
 const PACKET: usize = 1 << 16;
 
-/// A raw socket for UDP. Bound and connected, so that the kernel gives it the other host's packets alone: a node's traffic is not copied.
+/// A raw UDP socket. It is bound and connected, so that the kernel copies only the other host's
+/// packets to it and not all of the node's traffic.
 pub(super) struct Receiver {
     way: Way,
-    /// Raw, whatever its type says: what it receives begins with the IP header.
+    /// Despite its type, this is a raw socket, so received data starts with the IP header.
     socket: UdpSocket,
 }
 
 impl Receiver {
     pub(super) fn open(way: Way) -> Result<Self, NetworkError> {
-        let step = "listening for probes";
+        let step = "listening for connectivity probes";
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         let socket = socket_with(AddressFamily::INET, SocketType::RAW, flags, Some(ipproto::UDP)).map_err(NetworkError::kernel(step))?;
         bind(&socket, &SocketAddrV4::new(way.own, 0)).map_err(NetworkError::kernel(step))?;
@@ -29,10 +30,11 @@ impl Receiver {
         Ok(Self { way, socket: UdpSocket::from_std(socket.into()).map_err(NetworkError::kernel(step))? })
     }
 
-    /// What arrived when all has, or when the time is over.
+    /// Waits until both kinds of probe are received or the timeout expires, and returns the
+    /// received kinds.
     pub(super) async fn arrived(&self, patience: Duration) -> Arrived {
         let mut arrived = Arrived::default();
-        // What came before the end counts, also when it came late to it.
+        // Probes that were received before the timeout still count.
         drop(tokio::time::timeout(patience, self.listen(&mut arrived)).await);
         arrived
     }
@@ -46,8 +48,9 @@ impl Receiver {
                     Some(Size::Full) => arrived.full = true,
                     None => {}
                 },
-                // Errors of a connected socket, such as a refusal of the other host, say nothing of what will come.
-                Err(error) => tracing::debug!(%error, "while listening for probes"),
+                // Errors on a connected socket, such as an ICMP rejection from the other host, do
+                // not mean that no probes will arrive.
+                Err(error) => tracing::debug!(%error, "error while listening for connectivity probes"),
             }
         }
     }

@@ -1,4 +1,5 @@
-//! Sends probes: few, and at growing distances, so that a lost one does not count.
+//! Sends a few probes at increasing intervals, so that a single lost packet does not affect the
+//! result.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use super::Way;
 use super::datagram::{Size, payload};
 use crate::NetworkError;
 
-/// When a small and a full one are sent again, in milliseconds from the first ones: ten datagrams in all.
+/// The times at which both probes are resent, in milliseconds after the first round. That makes ten
+/// datagrams in total.
 const AGAIN: [u64; 4] = [30, 150, 600, 1500];
 
 pub(super) struct Sender {
@@ -21,17 +23,18 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    /// From a port of its own, as the overlay's packets are: a firewall must not take the answer for that to a request.
+    /// Opens a socket on an ephemeral source port, like VXLAN packets use, so that a stateful
+    /// firewall does not treat the other host's probes as replies.
     pub(super) async fn open(way: Way, mtu: u32) -> Result<Self, NetworkError> {
-        let step = "opening a socket for probes";
+        let step = "opening a socket for connectivity probes";
         let socket = UdpSocket::bind((way.own, 0)).await.map_err(NetworkError::kernel(step))?;
-        // Never in fragments, and whatever the kernel believes to know of the way.
+        // Disable fragmentation and ignore the kernel's cached path MTU.
         set_ip_mtu_discover(&socket, Ipv4PathMtuDiscovery::PROBE).map_err(NetworkError::kernel(step))?;
         let probes = [Size::Small, Size::Full].map(|size| payload(size, &way.nonce, mtu));
         Ok(Self { socket, peer: (way.peer, way.port), probes })
     }
 
-    /// Sends one of each. The first thing that the kernel had against it.
+    /// Sends one probe of each size and returns the first error.
     pub(super) async fn send(&self) -> Option<String> {
         let mut trouble = None;
         for probe in &self.probes {
@@ -42,12 +45,12 @@ impl Sender {
         trouble
     }
 
-    /// Sends one of each, again and again.
+    /// Resends both probes on the schedule.
     pub(super) async fn send_again(&self) {
         let start = Instant::now();
         for at in AGAIN {
             tokio::time::sleep_until(start + Duration::from_millis(at)).await;
-            // What the kernel has against it, it said the first time.
+            // Any send error was already reported for the first round.
             let _ = self.send().await;
         }
     }

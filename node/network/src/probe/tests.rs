@@ -1,4 +1,5 @@
-//! Two hosts on a switch: what passes, what a firewall or a small link keeps out, and a port that the kernel has.
+//! Tests with two hosts on a switch: an open path, a firewall, a small MTU, and a port that a VXLAN
+//! device owns.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -6,7 +7,7 @@ use std::time::Duration;
 use super::*;
 use crate::tests::lab::{Machine, Place};
 
-/// Of a test that waits for what must come, and for what must not.
+/// How long a test waits for probes, whether or not they are expected.
 const PATIENCE: Duration = Duration::from_secs(4);
 
 struct Pair {
@@ -24,7 +25,7 @@ impl Pair {
         pair
     }
 
-    /// What arrives at the first and the second host, and what kept them from sending.
+    /// Returns the received probes and the send error of the first and the second host.
     fn exchange(&self) -> [(Arrived, Option<String>); 2] {
         let run = |host: usize, way: Way| {
             self.hosts[host].run(async move {
@@ -97,7 +98,7 @@ fn a_smaller_link_passes_small_probes_alone() {
     assert_eq!(pair.exchange(), [(SMALL, None), (SMALL, None)]);
     pair.switch.sh("ip link set p2 mtu 1500");
     pair.hosts[0].place.sh("ip link set eth0 mtu 1400");
-    assert_eq!(pair.exchange()[1].0, ALL, "the first host's own full size is smaller now");
+    assert_eq!(pair.exchange()[1].0, ALL, "the first host's full-size probes are smaller now");
 }
 
 #[test]

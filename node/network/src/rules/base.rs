@@ -1,4 +1,5 @@
-//! The chains that the kernel's hooks call. They name sets, maps and chains of the rest, so that they change only with the node itself.
+//! The base chains, which are attached to the netfilter hooks. They refer to the other sets, maps
+//! and chains only by name, so they change only when the node's identity does.
 
 use std::net::Ipv4Addr;
 
@@ -9,24 +10,34 @@ use super::{Action, Condition, Rule};
 use crate::names::PORT;
 use crate::places::{CHECK_PORT, LINK_PREFIX, NODE_MARK, OVERLAY_PREFIX, PROBE_MAGIC, PUBLISHED_MARK, Places, RESOLVER};
 
-/// Their text.
+/// Returns the text of the base chains.
 ///
-/// - `martian`: 127.0.0.0/8 is for the host itself alone, though its links may route it; a container sends from its own addresses alone;
-/// - `zoning`: flows of the world are told apart by the node that passed them on: one client may use the same port of its own to two nodes, and
-///   be led to the same container by both; the second one then gets another port;
-/// - `origin`: a flow of the world that another node passed on is marked with that node, and the answers go back there;
-/// - `underlay`: only nodes of the cluster may send overlay packets, and none come out of the overlay itself; probes are no such packets;
-/// - `sealed`: a container of an internal network reaches nothing of its own host but the name service;
-/// - `prerouting`, `output`: addresses of services, and published ports. A port of an internal network's container leads nowhere, and of
-///   127.0.0.0/8 only 127.0.0.1 has any: systemd-resolved has port 53 at another address there;
-/// - `confined`: the router of requests calls nobody but containers. On loopback it would count as this host to the registry. The overlay's
-///   packets around its own count as its own, and it can make no UDP itself;
-/// - `forward`: a network's members reach each other and no others; the world reaches only what is published. What a container sends to the
-///   overlay's port of a host, be it as an answer, would there come from this host: a peer, whose overlay packets are taken;
-/// - `postrouting`: what a sender could not be answered to takes an address of this host: a container's or this host's own, and that of
-///   a peer whose packet is led back to the peer itself (there, the answer would be taken for one to the peer's own programs).
+/// - `martian` allows 127.0.0.0/8 only on loopback, although the host's interfaces may route it,
+///   and drops container packets with a spoofed source.
+/// - `zoning` puts external flows in a conntrack zone per forwarding node. A client may connect to
+///   two nodes from one source port and reach the same container through both, in which case the
+///   second flow gets another port.
+/// - `origin` marks an external flow with the node that forwarded it, so that replies return
+///   through that node.
+/// - `underlay` accepts VXLAN packets only from cluster nodes, and never from inside the overlay.
+///   Connectivity probes are exempt from the first rule.
+/// - `sealed` prevents a container in an internal network from reaching anything on its host except
+///   the DNS server.
+/// - `prerouting` and `output` translate service VIPs and published ports. Containers in internal
+///   networks cannot use published ports. Within 127.0.0.0/8, only 127.0.0.1 has published ports,
+///   because systemd-resolved uses port 53 on another address there.
+/// - `confined` lets the HTTP router connect only to containers, because on loopback the registry
+///   would trust it as this host. VXLAN packets that encapsulate its traffic count as its own and
+///   are allowed, which is safe because it cannot send UDP itself.
+/// - `forward` lets the members of a network reach only each other, and external clients reach only
+///   published ports. It drops container packets to a host's VXLAN port, even replies, because they
+///   would arrive with this host's address and be accepted as overlay traffic.
+/// - `postrouting` applies SNAT where replies could not otherwise return to the sender: for
+///   containers, for this host itself, and for a peer whose packet is forwarded back to that peer,
+///   where the reply would be delivered to the peer's own programs.
 ///
-/// The checks of the data path (`health`) have a published port of their own and may send anywhere. Nothing else reaches them.
+/// The data path checks (`health`) have their own published port and may send anywhere. Nothing
+/// else can reach them.
 pub(super) fn chains(places: &Places, own: &OwnView, address: Ipv4Addr) -> String {
     let (device, nodes, port) = (&places.device, own.pool.nodes(), own.pool.data_port);
     let (checker, checker_address, client) = (&places.checker.name, places.checker.address, &places.check_client.name);
@@ -92,7 +103,8 @@ pub(super) fn chains(places: &Places, own: &OwnView, address: Ipv4Addr) -> Strin
     )
 }
 
-/// No other host opens a connection into a network that this one has for itself: one that was taken over could route to it through the overlay.
+/// Returns the chain that stops other hosts from connecting into a host-local network. A
+/// compromised host could otherwise route to it through the overlay.
 pub(super) fn apart(places: &Places) -> String {
     let device = &places.device;
     format!(
@@ -100,8 +112,9 @@ pub(super) fn apart(places: &Places) -> String {
     )
 }
 
-/// What a host passes on that is neither from nor to a container: everything if it is a router anyway. Else nothing for its neighbours, but
-/// it does for machines that other programs of the host have behind bridges, and what these programs lead there from a port of the host.
+/// Returns the rules for forwarded traffic that is neither from nor to a container. A host that was
+/// already a router forwards everything. Any other host forwards only traffic from other programs'
+/// bridges and connections that those programs translate with DNAT.
 pub(super) fn passing(is_router: bool) -> Vec<Rule> {
     if is_router {
         return Vec::new();

@@ -1,7 +1,10 @@
-//! The steps of a change as netlink messages, so that no `nft` has to be started for them. Pure: `Netfilter::commit` sends them.
+//! Encodes the steps of a change as netlink messages, which avoids starting `nft`. The code is
+//! pure, and `Netfilter::commit` sends the messages.
 //!
-//! They say what `nft` would say for the same text, so that a table lists the same however it was made: the audit compares listings.
-//! Names and numbers are those of the kernel's `linux/netfilter/nf_tables.h`; `nft --debug=netlink` shows what `nft` sends.
+//! The messages match those that `nft` would send for the same text, because the drift check
+//! compares listings and a table must list identically however it was created. Names and numbers
+//! come from the kernel's `linux/netfilter/nf_tables.h`, and `nft --debug=netlink` shows what `nft`
+//! sends.
 
 mod elements;
 mod expressions;
@@ -20,7 +23,7 @@ const NEW_SET: u16 = 9;
 const NEW_ELEMENTS: u16 = 12;
 const DELETE_ELEMENTS: u16 = 14;
 
-/// The first attribute of each of these messages.
+/// The table attribute, which is the first in each of these messages.
 const TABLE: u16 = 1;
 /// `NFTA_CHAIN_*`.
 const CHAIN_NAME: u16 = 3;
@@ -32,12 +35,14 @@ const LIST_SET: u16 = 2;
 const LIST_ELEMENTS: u16 = 3;
 const LIST_SET_ID: u16 = 4;
 
-/// The name of every map in a rule. The kernel fills in a number; within the batch, an id of ours tells them apart.
+/// The name template of anonymous maps. The kernel fills in a number, and within a batch the maps
+/// are identified by IDs that we assign.
 const RULES_MAP: &str = "__map%d";
-/// Elements in one message. Their attribute holds 64 KB, and one that names a chain of the longest name takes less than 400 bytes.
+/// The maximum number of elements per message. Their attribute holds 64 KB, and an element with the
+/// longest chain name takes less than 400 bytes.
 const ELEMENTS_AT_ONCE: usize = 128;
 
-/// The messages of a transaction on a table, from its beginning to its end.
+/// Encodes a complete transaction on a table.
 pub(crate) fn batch(table: &str, steps: &[Step]) -> Vec<u8> {
     let mut batch = Batch { table, messages: Vec::new(), maps: 0 };
     steps.iter().for_each(|step| batch.step(step));
@@ -47,7 +52,7 @@ pub(crate) fn batch(table: &str, steps: &[Step]) -> Vec<u8> {
 struct Batch<'a> {
     table: &'a str,
     messages: Vec<u8>,
-    /// How many maps in rules it has made: the id of the last one.
+    /// The number of anonymous maps created so far, which is also the ID of the last one.
     maps: u32,
 }
 
@@ -76,7 +81,8 @@ impl Batch<'_> {
         self.message(NEW_RULE, CREATE | APPEND, &[put_text(RULE_CHAIN, chain), expressions]);
     }
 
-    /// Makes the map of the next rule: from the numbers of a lot to addresses. It goes when that rule goes.
+    /// Creates the anonymous map of the next rule, from selector values to addresses. The kernel
+    /// deletes it with that rule.
     fn map(&mut self, size: u32, addresses: &[Ipv4Addr]) {
         self.maps += 1;
         self.message(NEW_SET, CREATE, &declaration(self.maps, size));
@@ -90,19 +96,21 @@ impl Batch<'_> {
         }
     }
 
-    /// It asks for no acknowledgement: thousands would not fit into the socket, and a refusal is told anyway.
+    /// Appends a message. It requests no acknowledgment, because thousands would overflow the
+    /// socket buffer and errors are reported anyway.
     fn message(&mut self, kind: u16, flags: u16, attributes: &[Vec<u8>]) {
         let body = [put_text(TABLE, self.table), attributes.concat()].concat();
         self.messages.extend(request(NFTABLES << 8 | kind, REQUEST | flags, 0, &body));
     }
 }
 
-/// What a map in a rule is.
+/// Returns the attributes that declare an anonymous map.
 fn declaration(id: u32, size: u32) -> [Vec<u8>; 9] {
     // `NFTA_SET_*`.
     let (name, flags, key_type, key_length, data_type, data_length, description, set_id, notes) = (2, 3, 4, 5, 6, 7, 9, 10, 13);
     let (anonymous, constant, map, description_size) = (1, 2, 8, 1);
-    // Types and notes are for `nft` alone, which lists by them. The notes say: keys are in the host's order, values in the network's.
+    // The types and user data are used only by `nft` for listing. The user data declares keys in
+    // host byte order and values in network byte order.
     let (integer, address) = (4, 7);
     let orders = [[0, 4].as_slice(), &1_u32.to_ne_bytes(), &[1, 4], &2_u32.to_ne_bytes()].concat();
     [

@@ -1,50 +1,52 @@
-//! The way from one table to another: the smallest transaction, so that a change of one service costs that service alone, and the turns
-//! of the others (round robin) go on.
+//! Computes the smallest transaction that turns one table into another. A change to one service
+//! then touches only that service's rules, and the round-robin counters of the others are
+//! preserved.
 
 use super::{Key, Rule, Ruleset, Set, Value};
 
-/// One transaction.
+/// One nftables transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// The table is replaced by its whole document.
+    /// Replace the table with its whole document.
     Whole,
-    /// These steps, in their order. None when nothing changes.
+    /// Apply these steps in order. The list is empty if nothing changes.
     Steps(Vec<Step>),
 }
 
-/// One step of a transaction. Each begins with the name of its chain or set.
+/// One step of a transaction. The first field is the name of the chain or set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Makes an empty chain.
+    /// Creates an empty chain.
     AddChain(String),
-    /// Takes all rules out of a chain.
+    /// Removes all rules from a chain.
     FlushChain(String),
-    /// Removes a chain with its rules.
+    /// Removes a chain and its rules.
     DeleteChain(String),
-    /// Puts rules at the end of a chain.
+    /// Appends rules to a chain.
     AddRules(String, Vec<Rule>),
-    /// Puts elements into a set.
+    /// Adds elements to a set.
     AddElements(String, Vec<(Key, Option<Value>)>),
-    /// Takes elements out of a set.
+    /// Removes elements from a set.
     DeleteElements(String, Vec<Key>),
 }
 
 impl Change {
-    /// Whether there is nothing to do.
+    /// Returns whether there is nothing to do.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         matches!(self, Self::Steps(steps) if steps.is_empty())
     }
 }
 
-/// What makes `new` of `old`. The whole document when what the hooks call differs.
+/// Returns the change from `old` to `new`. The whole table is replaced if the base chains or the
+/// set declarations differ.
 #[must_use]
 pub fn change(old: &Ruleset, new: &Ruleset) -> Change {
     let kinds = |rules: &Ruleset| rules.sets.iter().map(|(name, set)| (name.clone(), set.kind)).collect::<Vec<_>>();
     if old.table != new.table || old.base != new.base || kinds(old) != kinds(new) {
         return Change::Whole;
     }
-    // What names a chain comes after the chain; what named a chain goes before it.
+    // A chain must be created before the elements that refer to it, and deleted after them.
     let mut steps = chains(old, new);
     for ((name, set), had) in new.sets.iter().zip(old.sets.values()) {
         steps.extend(elements(name, had, set));
@@ -75,7 +77,7 @@ fn elements(name: &str, old: &Set, new: &Set) -> impl Iterator<Item = Step> {
 }
 
 impl Set {
-    /// Its elements that another one does not have, or has with another value.
+    /// Returns the elements that `other` lacks or has with a different value.
     fn beyond<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (&'a Key, &'a Option<Value>)> {
         self.elements.iter().filter(|(key, value)| other.elements.get(key) != Some(value))
     }

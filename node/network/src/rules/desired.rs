@@ -1,4 +1,4 @@
-//! The table that a host should have, from its view and from what runs on it.
+//! Builds a host's desired nftables table from its view and its containers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -10,37 +10,37 @@ use cluster_types::{
 use super::{Action, Condition, Key, Lot, Rule, Ruleset, Set, SetKind, Target, Value, base};
 use crate::places::{PUBLISHED_MARK, Places, node_mac};
 
-/// What a host's table depends on.
+/// The borrowed inputs of a host's table.
 #[derive(Debug, Clone, Copy)]
 pub struct Wanted<'a> {
-    /// Names the daemon.
+    /// The daemon's tag.
     pub tag: &'a str,
-    /// The view. Without a number of its own, a node has no rules.
+    /// The network view. A node without a node number has no rules.
     pub view: &'a ViewItems,
-    /// Addresses of containers on this host.
+    /// The addresses of the containers on this host.
     pub attached: &'a BTreeSet<Ipv4Addr>,
-    /// Host-mode ports of containers on this host.
+    /// The host-mode ports of the containers on this host.
     pub forwards: &'a [Forward],
-    /// Ingress ports that this host could not take.
+    /// The ingress ports that this host could not reserve.
     pub closed: &'a BTreeSet<(u16, Protocol)>,
-    /// Whether the host passes on what is neither from nor to a container.
+    /// Whether the host forwards traffic that is neither from nor to a container.
     pub is_router: bool,
-    /// Those networks of the view that this host has for itself.
+    /// The networks in the view that are host-local.
     pub local: &'a BTreeSet<NetworkId>,
 }
 
-/// One host-mode port.
+/// A host-mode port that is forwarded to a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Forward {
-    /// Protocol.
+    /// The protocol.
     pub protocol: Protocol,
-    /// Port on the host.
+    /// The port on the host.
     pub published: u16,
-    /// The address of the host where it is open; none is all.
+    /// The host address on which the port is published, or `None` for all addresses.
     pub at: Option<Ipv4Addr>,
-    /// Container that answers.
+    /// The container's address.
     pub address: Ipv4Addr,
-    /// Its port.
+    /// The container's port.
     pub target: u16,
 }
 
@@ -54,7 +54,7 @@ const NETWORKS: SetKind = SetKind { word: "map", of: "type ipv4_addr : verdict",
 const VIPS: SetKind = SetKind { word: "map", of: "type ipv4_addr : verdict", intervals: false };
 const PORTS: SetKind = SetKind { word: "map", of: "type inet_service : verdict", intervals: false };
 
-/// The table. Empty when the node has no number yet.
+/// Returns the desired table, which is empty if the node has no number yet.
 #[must_use]
 pub fn desired(wanted: &Wanted<'_>) -> Ruleset {
     let places = Places::of(wanted.tag);
@@ -100,7 +100,7 @@ pub fn desired(wanted: &Wanted<'_>) -> Ruleset {
     rules
 }
 
-/// All sets and maps, empty.
+/// Returns all sets and maps, without elements.
 fn sets() -> BTreeMap<String, Set> {
     let kinds: [(&str, SetKind); 11] = [
         ("overlay", SUBNETS),
@@ -118,7 +118,7 @@ fn sets() -> BTreeMap<String, Set> {
     kinds.map(|(name, kind)| (name.to_owned(), Set { kind, elements: BTreeMap::new() })).into()
 }
 
-/// What the node itself is.
+/// Returns the node's own entry in a view.
 #[must_use]
 pub fn own(view: &ViewItems) -> Option<&OwnView> {
     match view.get(&ViewKey::Own).map(|item| &**item) {
@@ -127,7 +127,8 @@ pub fn own(view: &ViewItems) -> Option<&OwnView> {
     }
 }
 
-/// The addresses of the overlay: the pool, and the subnets that users chose outside of it. They do not meet.
+/// Returns the overlay's address ranges, which do not overlap: the pool, and any user-defined
+/// subnets outside it.
 #[must_use]
 pub fn ranges(own: &OwnView, view: &ViewItems) -> BTreeSet<Subnet> {
     let mut ranges = BTreeSet::from([own.pool.pool]);
@@ -148,13 +149,13 @@ fn sorted(forwards: &[Forward]) -> BTreeSet<Forward> {
 fn forward_port(rules: &mut Ruleset, forward: Forward) {
     let name = format!("host_{}_{}", forward.protocol.word(), forward.published);
     let lead = Action::Lead(Target::One(forward.address), Some((forward.protocol, forward.target)));
-    // Several may have a port, each at an address of its own.
+    // Several containers may publish the same port on different addresses.
     let when = forward.at.map(Condition::To);
     rules.chains.entry(name.clone()).or_default().extend([Action::Flag, lead].map(|then| Rule { when, then }));
     rules.put(ports_of(forward.protocol), Key::Port(forward.published), Some(Value::Goto(name)));
 }
 
-/// The rules and elements of services alone, in a table that has nothing else.
+/// Returns a partial table with only the rules and elements of these services.
 pub(super) fn part<'a>(wanted: &Wanted<'_>, services: impl IntoIterator<Item = &'a ServiceView>) -> Ruleset {
     let mut rules = Ruleset { table: Places::of(wanted.tag).table, sets: sets(), ..Ruleset::default() };
     services.into_iter().for_each(|service| add_service(&mut rules, wanted, service));
@@ -180,20 +181,22 @@ fn add_service(rules: &mut Ruleset, wanted: &Wanted<'_>, service: &ServiceView) 
     }
 }
 
-/// A container that a service leads back to itself is answered by way of the host.
+/// Adds hairpin NAT for a container, so that replies pass through the host when a service forwards
+/// the container's connection back to itself.
 pub(super) fn add_hairpin(rules: &mut Ruleset, container: Ipv4Addr) {
     rules.put("hairpin", Key::Pair(container, container), None);
 }
 
-/// Up to so many endpoints have a rule each.
+/// The maximum number of endpoints that get one rule each. Larger services use a map.
 const FEW: u32 = 64;
 
-/// Rules that choose one of the endpoints: in turn, or by the client.
+/// Returns the rules that select an endpoint, by round robin or by hashing the client's address.
 ///
-/// One look-up in a map would do, but a map in a rule is a set of its own for the kernel, which walks over all of a table's sets, and over
-/// the transaction, for each: with thousands of services, loading them would take time by the square of their number. So each of a few
-/// endpoints has a rule that takes its share of what the rules before it left. Only a new connection walks over them, at some tens of
-/// nanoseconds each.
+/// A single map lookup would work, but each anonymous map is a separate set, and for each new set
+/// the kernel scans all sets of the table and the whole transaction. Loading thousands of services
+/// would take quadratic time. Small services therefore get one rule per endpoint, which takes its
+/// share of the connections that the earlier rules did not match. Only new connections traverse
+/// these rules, at a cost of some tens of nanoseconds each.
 fn choice(affinity: EndpointAffinity, endpoints: &[EndpointView], port: Option<(Protocol, u16)>) -> Vec<Rule> {
     let addresses: BTreeSet<Ipv4Addr> = endpoints.iter().map(|endpoint| endpoint.address).collect();
     let all = Lot { affinity, among: u32::try_from(addresses.len()).unwrap_or(u32::MAX) };
@@ -235,7 +238,8 @@ mod tests {
         (0..count).map(|last| EndpointView { address: Ipv4Addr::new(10, 0, 0, last), hostname: String::new(), replica: None }).collect()
     }
 
-    /// Where a connection goes, as the kernel would decide: each rule counts the connections that come to it.
+    /// Simulates the kernel's choice for one connection. Each rule counts the connections that
+    /// reach it.
     fn walk(rules: &[Rule], counts: &mut [u32]) -> String {
         for (rule, count) in rules.iter().zip(counts) {
             let Some(Condition::Drawn(lot, number)) = rule.when else { return rule.to_string() };
@@ -245,7 +249,7 @@ mod tests {
                 return rule.then.to_string();
             }
         }
-        panic!("the last rule takes all that is left");
+        panic!("the last rule must match all remaining connections");
     }
 
     #[test]

@@ -1,5 +1,6 @@
-//! The table that was written last, with what it was made of: when only services changed, the next one is made of those alone, so that a
-//! change costs the same among ten services and among ten thousand. Pure.
+//! Pure incremental generation of the nftables table. It keeps the last table together with its
+//! inputs. If only services changed, only their rules are regenerated, so a change costs the same
+//! with ten services as with ten thousand.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -10,26 +11,26 @@ use cluster_types::{NetworkId, Protocol, ServiceView, ViewItem, ViewItems};
 use super::desired::{add_hairpin, part};
 use super::{Change, Forward, Ruleset, Wanted, change, desired};
 
-/// What a table is made of.
+/// The inputs of a host's table.
 #[derive(Debug, Clone, Default)]
 pub struct Basis {
-    /// Names the daemon.
+    /// The daemon's tag.
     pub tag: String,
-    /// The view.
+    /// The network view.
     pub view: Arc<ViewItems>,
-    /// Addresses of containers on this host.
+    /// The addresses of the containers on this host.
     pub attached: BTreeSet<Ipv4Addr>,
-    /// Host-mode ports of containers on this host.
+    /// The host-mode ports of the containers on this host.
     pub forwards: Vec<Forward>,
-    /// Ingress ports that this host could not take.
+    /// The ingress ports that this host could not reserve.
     pub closed: BTreeSet<(u16, Protocol)>,
-    /// Whether the host passes on what is neither from nor to a container.
+    /// Whether the host forwards traffic that is neither from nor to a container.
     pub is_router: bool,
-    /// Those networks of the view that this host has for itself.
+    /// The networks in the view that are host-local.
     pub local: BTreeSet<NetworkId>,
 }
 
-/// A table that was, or is about to be, written.
+/// A table that has been or is about to be written, with its inputs.
 #[derive(Debug, Default)]
 pub struct Draft {
     basis: Basis,
@@ -37,7 +38,8 @@ pub struct Draft {
     written: bool,
 }
 
-/// What two services cannot both have. Where they do, the first gets it, and a change of one may change the other's rules.
+/// A resource that only one service can own. In a conflict the first service wins, so a change to
+/// one service may change the other's rules.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Claim {
     Address(Ipv4Addr),
@@ -45,7 +47,7 @@ enum Claim {
 }
 
 impl Basis {
-    /// What the whole table is made of.
+    /// Borrows the inputs for generating a whole table.
     #[must_use]
     pub fn wanted(&self) -> Wanted<'_> {
         let Self { tag, view, attached, forwards, closed, is_router, local } = self;
@@ -58,8 +60,9 @@ impl Basis {
 }
 
 impl Draft {
-    /// Makes the table of a new basis. Gives what brings the kernel there: nothing when it is there already. Until `written` says
-    /// that the kernel took it, the next change is the whole document.
+    /// Updates the table for new inputs and returns the change to apply, which is empty if the
+    /// kernel is up to date. Until `mark_written` confirms a change, the next one replaces the
+    /// whole table.
     pub fn turn(&mut self, basis: Basis) -> Change {
         if !self.written {
             self.rules = desired(&basis.wanted());
@@ -77,27 +80,28 @@ impl Draft {
         way
     }
 
-    /// The kernel has this table.
+    /// Records that the kernel has this table.
     pub fn written(&mut self) {
         self.written = true;
     }
 
-    /// Whether it has.
+    /// Returns whether the kernel has this table.
     #[must_use]
     pub fn is_written(&self) -> bool {
         self.written
     }
 
-    /// The whole table.
+    /// Returns the whole table.
     #[must_use]
     pub fn rules(&self) -> &Ruleset {
         &self.rules
     }
 
-    /// Turns only the services that changed. None, and nothing done, when more changed, or when a changed one meets another.
+    /// Regenerates only the services that changed. Does nothing and returns `None` if anything else
+    /// changed or a changed service conflicts with another.
     fn turn_services(&mut self, basis: &Basis) -> Option<Change> {
         let old = &self.basis;
-        // A host without a number has no table.
+        // A host without a node number has no table.
         let same = old.tag == basis.tag && old.is_router == basis.is_router;
         if self.rules.base.is_empty() || !same || old.forwards != basis.forwards || old.closed != basis.closed {
             return None;
@@ -117,17 +121,19 @@ impl Draft {
     }
 }
 
-/// The services that differ, as they were and as they are. None when something else differs.
+/// Returns the old and new versions of the services that differ, or `None` if any other item
+/// differs.
 fn changed<'a>(old: &'a ViewItems, new: &'a ViewItems) -> Option<(Vec<&'a ServiceView>, Vec<&'a ServiceView>)> {
     let differ = |one: &'a ViewItems, other: &ViewItems| {
-        // Items that did not change are the same in memory: this does not look inside of them.
+        // Unchanged items share their `Arc`, so they are compared by pointer.
         let items = one.iter().filter(|(key, item)| other.get(key) != Some(item));
         items.map(|(_, item)| service(item)).collect::<Option<Vec<_>>>()
     };
     Some((differ(old, new)?, differ(new, old)?))
 }
 
-/// Whether two of `these` services claim the same, or another one claims something of `touched`.
+/// Returns whether two of `these` services claim the same resource, or another service claims one
+/// in `touched`.
 fn meets(view: &ViewItems, these: &[&ServiceView], touched: &BTreeSet<Claim>) -> bool {
     let (mut own, mut ids) = (BTreeSet::new(), BTreeSet::new());
     for service in these {
@@ -151,7 +157,7 @@ fn service(item: &ViewItem) -> Option<&ServiceView> {
 }
 
 impl Ruleset {
-    /// Takes a part out and puts another in its place.
+    /// Replaces the partial table `old` with `new`.
     fn replace(&mut self, old: &Self, new: Self) {
         old.chains.keys().for_each(|name| drop(self.chains.remove(name)));
         self.chains.extend(new.chains);

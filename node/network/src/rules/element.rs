@@ -1,37 +1,38 @@
-//! The elements of the table's sets and maps, and their text for `nft`.
+//! The elements of the table's sets and maps, and their `nft` syntax.
 //!
-//! `desired` makes them, and puts each into a set of its type; `batch` says the same to the kernel without `nft`.
+//! `desired` creates the elements and adds each to a set of the matching type. `batch` encodes the
+//! same elements for netlink.
 
 use std::fmt::{self, Display, Formatter};
 use std::net::Ipv4Addr;
 
 use cluster_types::Subnet;
 
-/// What is looked up.
+/// The key of a set or map element.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Key {
     /// An address.
     Address(Ipv4Addr),
-    /// All addresses of a subnet. Those of one set do not overlap.
+    /// All addresses of a subnet. The subnets in one set do not overlap.
     Subnet(Subnet),
-    /// From an address to another.
+    /// A source address and a destination address.
     Pair(Ipv4Addr, Ipv4Addr),
-    /// From an address into a subnet.
+    /// A source address and a destination subnet.
     Way(Ipv4Addr, Subnet),
-    /// A link's address.
+    /// A MAC address.
     Mac([u8; 6]),
     /// A port.
     Port(u16),
 }
 
-/// What a map gives for it.
+/// The value of a map element.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Value {
-    /// The chain that goes on.
+    /// A `goto` verdict to this chain.
     Goto(String),
-    /// A flow's mark.
+    /// A conntrack mark.
     Mark(u32),
-    /// A zone of the table of connections.
+    /// A conntrack zone.
     Zone(u16),
 }
 

@@ -1,6 +1,7 @@
-//! The rules of the chains that change while a host runs, and their text for `nft`. Only what our table needs can be said.
+//! The rules of the chains that change at run time, and their `nft` syntax. Only the features that
+//! our table needs are modeled.
 //!
-//! `desired` makes them; `batch` says the same to the kernel without `nft`.
+//! `desired` creates the rules, and `batch` encodes the same rules for netlink.
 
 use std::fmt::{self, Display, Formatter};
 use std::net::Ipv4Addr;
@@ -9,72 +10,72 @@ use cluster_types::{EndpointAffinity, Protocol, Subnet};
 
 use crate::places::PUBLISHED_MARK;
 
-/// A rule.
+/// An nftables rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rule {
-    /// Which packets it is for; none is all.
+    /// The condition that a packet must match, or `None` for all packets.
     pub when: Option<Condition>,
-    /// What is done with them.
+    /// The action for matching packets.
     pub then: Action,
 }
 
-/// What a packet has to be.
+/// A condition on a packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Condition {
-    /// For this address.
+    /// The destination is this address.
     To(Ipv4Addr),
-    /// For an address of this subnet.
+    /// The destination is in this subnet.
     Into(Subnet),
-    /// One for which the lot gives this number.
+    /// The selector yields this number.
     Drawn(Lot, u32),
-    /// From a link whose name begins so.
+    /// The input interface's name has this prefix.
     InBy(&'static str),
-    /// On its way to a link whose name begins so.
+    /// The output interface's name has this prefix.
     OutBy(&'static str),
-    /// From a bridge.
+    /// The input interface is a bridge.
     Bridged,
-    /// Of a connection that was led to another address.
+    /// The connection's destination was translated (DNAT).
     Led,
 }
 
-/// What is done with a packet.
+/// The action of a rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// It passes.
+    /// Accept the packet.
     Accept,
-    /// It does not.
+    /// Drop the packet.
     Drop,
-    /// Its flow is marked as one that came by a published port.
+    /// Mark the flow as having arrived through a published port.
     Flag,
-    /// Its connection is led to a container, and to another port if one is given.
+    /// Translate the destination to a container's address, and to another port if one is given.
     Lead(Target, Option<(Protocol, u16)>),
 }
 
-/// Where a connection is led.
+/// The new destination address of a DNAT action.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {
-    /// To this container.
+    /// This container.
     One(Ipv4Addr),
-    /// To the one whose place in the list the lot gives.
+    /// The container at the index that the selector yields.
     Among(Lot, Vec<Ipv4Addr>),
 }
 
-/// Gives each connection a number: in turn, or by its client.
+/// Maps each connection to a number, by round robin or by hashing the client's address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lot {
-    /// Which of both.
+    /// Chooses between round robin and hashing.
     pub affinity: EndpointAffinity,
-    /// How many numbers there are, from 0.
+    /// The modulus. The results range from 0 to one less than this.
     pub among: u32,
 }
 
 impl Action {
-    /// The rule that does it with every packet.
+    /// Returns a rule that applies this action to every packet.
     pub(super) fn always(self) -> Rule {
         Rule { when: None, then: self }
     }
 
-    /// The rule that does it with some.
+    /// Returns a rule that applies this action to the packets that match `condition`.
     pub(super) fn when(self, condition: Condition) -> Rule {
         Rule { when: Some(condition), then: self }
     }

@@ -1,4 +1,5 @@
-//! The table of a small host as a whole, and properties of changes in a model. `batch/tests.rs` has them in a kernel.
+//! A golden test of a small host's table, and property tests of changes against a model.
+//! `batch/tests.rs` tests changes against a real kernel.
 
 mod golden;
 pub(super) mod model;

@@ -1,6 +1,7 @@
-//! Hosts made of namespaces: a machine is a namespace with a runtime whose threads are all inside it, or just a namespace.
+//! Test hosts built from network namespaces. A [`Machine`] is a namespace with an async runtime
+//! whose threads all run inside it.
 
-#![allow(clippy::disallowed_methods, reason = "these threads are no workers of a runtime")]
+#![allow(clippy::disallowed_methods, reason = "these threads are not async runtime workers")]
 
 use std::fs::File;
 use std::future::Future;
@@ -15,17 +16,17 @@ use std::time::{Duration, Instant};
 
 use nix::sched::{CloneFlags, setns, unshare};
 
-/// A namespace.
+/// A network namespace.
 #[derive(Clone)]
 pub(crate) struct Place {
     file: Arc<File>,
 }
 
 impl Place {
-    /// A new one, with its loopback up.
+    /// Creates a namespace with its loopback interface up.
     pub(crate) fn new() -> Self {
         let made = std::thread::spawn(|| {
-            unshare(CloneFlags::CLONE_NEWNET).expect("a network namespace needs root");
+            unshare(CloneFlags::CLONE_NEWNET).expect("creating a network namespace requires root");
             File::open("/proc/thread-self/ns/net").unwrap()
         });
         let place = Self { file: Arc::new(made.join().unwrap()) };
@@ -37,12 +38,12 @@ impl Place {
         Self { file: Arc::new(File::open(path).unwrap()) }
     }
 
-    /// A path by which other programs find it.
+    /// Returns a path by which other processes can open the namespace.
     pub(crate) fn path(&self) -> String {
         format!("/proc/{}/fd/{}", std::process::id(), self.file.as_raw_fd())
     }
 
-    /// Runs something on a thread inside.
+    /// Runs `work` on a thread inside the namespace.
     pub(crate) fn within<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         let file = Arc::clone(&self.file);
         let thread = std::thread::spawn(move || {
@@ -52,7 +53,7 @@ impl Place {
         thread.join().unwrap()
     }
 
-    /// Runs commands inside; says what they wrote.
+    /// Runs a shell script inside the namespace. Returns whether it succeeded, and its output.
     pub(crate) fn try_sh(&self, script: &str) -> (bool, String) {
         let script = script.to_owned();
         self.within(move || {
@@ -68,14 +69,14 @@ impl Place {
         text
     }
 
-    /// Plugs its `eth0` into a switch.
+    /// Connects the namespace's `eth0` to a switch.
     pub(crate) fn plug(&self, switch: &Self, last: u8) {
         self.sh(&format!("ip link add eth0 type veth peer name p{last} netns {}", switch.path()));
         switch.sh(&format!("ip link set p{last} master br0 up"));
         self.sh(&format!("ip addr add 10.91.0.{last}/24 dev eth0; ip link set eth0 up"));
     }
 
-    /// Asks a server over TCP.
+    /// Connects to a server over TCP and returns its response.
     pub(crate) fn ask(&self, address: impl Into<SocketAddr>) -> Option<String> {
         let address = address.into();
         self.within(move || {
@@ -87,19 +88,19 @@ impl Place {
         })
     }
 
-    /// Asks several times; the answers in order of their text.
+    /// Sends three requests and returns the sorted responses.
     pub(crate) fn ask_often(&self, address: (Ipv4Addr, u16)) -> Vec<String> {
         let mut answers: Vec<String> = (0..3).map(|_| self.ask(address).unwrap_or_else(|| "nothing".to_owned())).collect();
         answers.sort();
         answers
     }
 
-    /// Asks a server over UDP, from a port. Whoever answers counts.
+    /// Sends a UDP request from port `from` and returns the response, regardless of its sender.
     pub(crate) fn ask_udp(&self, from: u16, address: (Ipv4Addr, u16)) -> Option<String> {
         self.answer_udp(from, address).map(|(answer, _)| answer)
     }
 
-    /// The answer of a server over UDP, and who sent it.
+    /// Sends a UDP request and returns the response and its sender.
     pub(crate) fn answer_udp(&self, from: u16, address: (Ipv4Addr, u16)) -> Option<(String, SocketAddr)> {
         self.within(move || {
             let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, from)).unwrap();
@@ -111,12 +112,13 @@ impl Place {
         })
     }
 
-    /// A server that answers its name and who asked, over TCP and UDP, until it is dropped.
+    /// Starts a server that responds with its name, and over TCP also with the client's address,
+    /// until it is dropped.
     pub(crate) fn serve(&self, name: &str, port: u16) -> Server {
         self.serve_at(name, (Ipv4Addr::UNSPECIFIED, port))
     }
 
-    /// The same at one address.
+    /// Starts such a server on one address.
     pub(crate) fn serve_at(&self, name: &str, address: (Ipv4Addr, u16)) -> Server {
         let (stop, name) = (Arc::new(AtomicBool::new(false)), name.to_owned());
         let stopped = Arc::clone(&stop);
@@ -141,18 +143,18 @@ impl Place {
         Server { stop, thread: Some(thread) }
     }
 
-    /// What the kernel has, without what comes and goes by itself.
+    /// Returns the kernel's network state without the parts that change on their own.
     pub(crate) fn snapshot(&self) -> String {
         let text = self.sh(
             "ip -o link | sed 's/^[0-9]*: //; s/@if[0-9]*//; s/ qlen [0-9]*//' | sort; ip -o -4 addr | sed 's/^[0-9]*: //'| sort; \
              ip -4 rule | sort; ip -4 route show table all | sort; ip neigh show nud permanent | sort; bridge fdb | grep -v '33:33\\|01:00' | sort; nft list ruleset | sort",
         );
-        // Links of prepared containers come in any number.
+        // The number of prepared namespaces varies, so their interfaces are excluded.
         text.lines().filter(|line| !line.starts_with("clu")).map(|line| format!("{line}\n")).collect()
     }
 }
 
-/// Waits until something holds.
+/// Waits until a condition holds.
 pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let end = Instant::now() + Duration::from_secs(30);
     while !holds() {
@@ -174,7 +176,8 @@ impl Drop for Server {
     }
 }
 
-/// A directory of a host network. What a failed test leaves in it goes with it.
+/// The state directory of a host network. Dropping it also removes any namespaces that a failed
+/// test left behind.
 pub(crate) struct Dir(tempfile::TempDir);
 
 impl Dir {
@@ -194,7 +197,7 @@ impl Drop for Dir {
     }
 }
 
-/// A namespace with a runtime whose threads are inside.
+/// A namespace with an async runtime whose threads run inside it.
 pub(crate) struct Machine {
     pub(crate) place: Place,
     runtime: tokio::runtime::Runtime,
@@ -209,7 +212,7 @@ impl Machine {
         Self { place, runtime }
     }
 
-    /// Runs something inside and waits for it.
+    /// Runs a future inside the namespace and waits for it.
     pub(crate) fn run<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> T {
         let (done, result) = std::sync::mpsc::channel();
         self.runtime.spawn(async move {

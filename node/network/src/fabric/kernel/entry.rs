@@ -1,4 +1,4 @@
-//! One operation as a message to the kernel.
+//! Converts an operation into an rtnetlink request and sends it.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -14,22 +14,23 @@ use crate::fabric::{Entry, Operation, Policy, Target};
 use crate::places::{LOOPBACK, Mac, NODE_MARK, Places};
 use cluster_types::Subnet;
 
-/// Writes entries.
+/// Adds and removes entries in the kernel.
 pub(crate) struct Writer<'a> {
     pub(crate) handle: &'a Handle,
     pub(crate) places: &'a Places,
-    /// The number of the VXLAN device.
+    /// The interface index of the VXLAN device.
     pub(crate) device: Option<u32>,
 }
 
 impl Writer<'_> {
-    /// Carries one operation out. What cannot be removed has gone already, or the audit sees it.
+    /// Applies one operation. A failed removal is ignored, because the entry is either already gone
+    /// or will be found by the drift check.
     pub(crate) async fn run(&self, operation: &Operation) -> Result<(), NetworkError> {
         match operation {
             Operation::Put(entry) => self.put(entry).await,
             Operation::Remove(entry) => {
                 if let Err(error) = self.remove(entry).await {
-                    tracing::debug!(%error, ?entry, "an entry had gone already");
+                    tracing::debug!(%error, ?entry, "failed to remove an entry; assuming it is already gone");
                 }
                 Ok(())
             }
@@ -79,7 +80,7 @@ impl Writer<'_> {
     }
 
     fn device(&self) -> Result<u32, NetworkError> {
-        self.device.ok_or_else(|| NetworkError::kernel("finding the overlay's device")("it is missing"))
+        self.device.ok_or_else(|| NetworkError::kernel("looking up the VXLAN device")("the device does not exist"))
     }
 
     async fn route(&self, table: u32, destination: Subnet, target: &Target) -> Result<RouteMessage, NetworkError> {
@@ -130,7 +131,7 @@ impl Writer<'_> {
     }
 }
 
-/// What names a neighbour, or with the family of bridges a tunnel.
+/// Builds the message that identifies a neighbor entry, or an FDB entry if `family` is `Bridge`.
 pub(crate) fn neighbour(device: u32, family: AddressFamily, address: Ipv4Addr, mac: Mac) -> NeighbourMessage {
     let mut message = NeighbourMessage::default();
     message.header.family = family;
@@ -145,10 +146,10 @@ pub(crate) fn neighbour(device: u32, family: AddressFamily, address: Ipv4Addr, m
 
 fn step(entry: &Entry) -> &'static str {
     match entry {
-        Entry::Tunnel { .. } => "leading the overlay to a host",
-        Entry::Neighbour { .. } => "naming a host in the overlay",
-        Entry::Route { target: Target::Container(_), .. } => "routing to a container",
-        Entry::Route { .. } => "routing into the overlay",
-        Entry::Policy(_) => "setting a policy rule",
+        Entry::Tunnel { .. } => "configuring the VXLAN tunnel to a node",
+        Entry::Neighbour { .. } => "configuring the neighbor entry of a node",
+        Entry::Route { target: Target::Container(_), .. } => "configuring the route to a container",
+        Entry::Route { .. } => "configuring an overlay route",
+        Entry::Policy(_) => "configuring a routing policy rule",
     }
 }

@@ -1,4 +1,5 @@
-//! The kernel's messages as our plain data. What is not ours, or not as we make it, is left out.
+//! Parses rtnetlink messages into the fabric model. Objects that this crate does not manage, or
+//! that differ from the form it creates, are ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -28,7 +29,8 @@ pub(super) fn link(link: &LinkMessage) -> Link {
     Link { index: link.header.index, mtu: mtu.unwrap_or_default(), up: link.header.flags.contains(LinkFlags::Up) }
 }
 
-/// A device that is down has no MTU, and one that is no VXLAN device of ours no address: it then differs from every wish.
+/// Parses the VXLAN device. A device that is down gets an MTU of 0, and a foreign device gets no
+/// local address, so neither matches any desired state.
 pub(super) fn device(message: &LinkMessage) -> Device {
     let mut device = Device { mac: [0; 6], local: Ipv4Addr::UNSPECIFIED, port: 0, mtu: 0, address: None };
     if link(message).up {
@@ -73,7 +75,7 @@ pub(super) async fn routes(
     entries: &mut BTreeSet<Entry>,
 ) -> Result<(), NetworkError> {
     let mut routes = handle.route().get(RouteMessageBuilder::<Ipv4Addr>::new().build()).execute();
-    while let Some(found) = routes.try_next().await.map_err(NetworkError::kernel("reading the routes"))? {
+    while let Some(found) = routes.try_next().await.map_err(NetworkError::kernel("listing routes"))? {
         if found.header.protocol == PROTOCOL {
             entries.extend(route(&found, places, device, names));
         }
@@ -109,7 +111,7 @@ fn route(message: &RouteMessage, places: &Places, device: Option<u32>, names: &B
 
 pub(super) async fn policies(handle: &Handle, places: &Places, entries: &mut BTreeSet<Entry>) -> Result<(), NetworkError> {
     let mut rules = handle.rule().get(IpVersion::V4).execute();
-    while let Some(rule) = rules.try_next().await.map_err(NetworkError::kernel("reading the policy rules"))? {
+    while let Some(rule) = rules.try_next().await.map_err(NetworkError::kernel("listing routing policy rules"))? {
         entries.extend(policy(&rule, places).map(Entry::Policy));
     }
     Ok(())
@@ -144,7 +146,7 @@ fn policy(message: &RuleMessage, places: &Places) -> Option<Policy> {
 pub(super) async fn neighbours(handle: &Handle, device: u32, entries: &mut BTreeSet<Entry>) -> Result<(), NetworkError> {
     for family in [AddressFamily::Inet, AddressFamily::Bridge] {
         let mut found = handle.neighbours().get().set_address_family(family).execute();
-        while let Some(message) = found.try_next().await.map_err(NetworkError::kernel("reading the neighbours"))? {
+        while let Some(message) = found.try_next().await.map_err(NetworkError::kernel("listing neighbor entries"))? {
             if message.header.ifindex == device {
                 entries.extend(neighbour(&message));
             }

@@ -1,4 +1,5 @@
-//! What a container sends that wants more than its networks. It has every right inside of its namespace here.
+//! Tests that a container cannot escape its networks, even with full privileges inside its network
+//! namespace.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV6, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
@@ -11,10 +12,11 @@ use super::three_hosts::{Lab, address, service, underlay};
 use crate::places::{VNI, node_mac};
 use crate::tests::lab::{Place, until};
 
-/// What the kernel makes of the hardware address that the host's end of every container has.
+/// The IPv6 link-local address that the kernel derives from the MAC address of every host-side veth
+/// interface.
 const HOST_END: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0xecee, 0xeeff, 0xfeee, 0xeeee);
 
-/// Sends a router's advertisement to all on the link.
+/// Sends an IPv6 router advertisement to all nodes on the link.
 fn advertise(link: u32) {
     let socket = socket(AddressFamily::INET6, SocketType::RAW, Some(ipproto::ICMPV6)).unwrap();
     set_ipv6_multicast_hops(&socket, 255).unwrap();
@@ -29,7 +31,7 @@ fn a_container_does_not_meet_its_host_over_ipv6() {
     let host = &lab.host(1).machine.place;
     let _program = host.within(|| TcpListener::bind("[::]:91").unwrap());
     let inner = lab.container(1, 21, &[2]);
-    assert!(!inner.sh("ip -6 -o addr").contains("eth0"), "nobody in the container asked for it");
+    assert!(!inner.sh("ip -6 -o addr").contains("eth0"), "IPv6 is disabled in the container by default");
     inner.sh("echo 0 > /proc/sys/net/ipv6/conf/eth0/disable_ipv6");
     until("the container has an address", || inner.sh("ip -6 -o addr show dev eth0 scope link -tentative").contains("fe80"));
     let reached = inner.within(|| {
@@ -37,14 +39,15 @@ fn a_container_does_not_meet_its_host_over_ipv6() {
         advertise(link);
         TcpStream::connect_timeout(&SocketAddrV6::new(HOST_END, 91, 0, link).into(), Duration::from_secs(1)).is_ok()
     });
-    assert!(!reached, "a program of the host");
+    assert!(!reached, "the container reached a program on the host");
     let (routes, addresses) = (host.sh("ip -6 route show default"), host.sh("ip -6 -o addr"));
-    assert_eq!(routes, "", "the container is the host's router");
+    assert_eq!(routes, "", "the container became the host's default router");
     assert!(!addresses.contains("clu") && !addresses.contains("clv"), "{addresses}");
     lab.close();
 }
 
-/// What a host would send to another one for a datagram between two containers.
+/// Builds the VXLAN payload that one host would send to another for a datagram between two
+/// containers.
 fn overlay_packet(from: Ipv4Addr, to: Ipv4Addr) -> Vec<u8> {
     let udp = [[0, 80, 0, 80, 0, 9, 0, 0].as_slice(), b"!"].concat();
     let mut ip = [[0x45, 0, 0, 29, 0, 0, 0, 0, 64, 17, 0, 0].as_slice(), &from.octets(), &to.octets()].concat();
@@ -55,7 +58,8 @@ fn overlay_packet(from: Ipv4Addr, to: Ipv4Addr) -> Vec<u8> {
     [header.as_slice(), &node_mac(2), &node_mac(1), &[8, 0], &ip, &udp].concat()
 }
 
-/// Whether a member of the internal network on host 2 gets a datagram that is sent meanwhile.
+/// Returns whether `victim`, a member of the internal network on host 2, receives a datagram when
+/// `send` runs.
 fn gets(victim: &Place, send: impl FnOnce()) -> bool {
     let socket = victim.within(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 80)).unwrap());
     socket.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
@@ -75,9 +79,10 @@ fn no_container_sends_the_overlays_own_packets() {
         let packet = packet.clone();
         place.within(move || UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).unwrap().send_to(&packet, overlay).unwrap());
     };
-    assert!(gets(&victim, || send(&lab.host(1).machine.place)), "it is as a host sends it");
-    assert!(!gets(&victim, || send(&forger)), "sent to another host");
-    // The friend asks the forger's published port from the overlay's port. Once it has gone, the answer is nobody's but the overlay's.
+    assert!(gets(&victim, || send(&lab.host(1).machine.place)), "the packet is accepted from a host");
+    assert!(!gets(&victim, || send(&forger)), "a container sent the packet to another host");
+    // The friend connects to the forger's published port from the VXLAN port. Once the friend is
+    // gone, a reply to that port would reach the VXLAN device.
     let server = forger.within(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 80)).unwrap());
     friend.within(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 4789)).unwrap().send_to(b"?", (underlay(1), 8080)).unwrap());
     server.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
@@ -85,9 +90,9 @@ fn no_container_sends_the_overlays_own_packets() {
     assert_eq!(asker, overlay.into());
     let network = lab.host(2).network.clone();
     lab.host(2).machine.run(async move { network.detach(TaskId::from_bits(12)).await.unwrap() });
-    until("the friend's connection is forgotten", || {
+    until("the friend's conntrack entry is deleted", || {
         !lab.host(2).machine.place.sh("cat /proc/net/nf_conntrack").contains("sport=4789 dport=8080")
     });
-    assert!(!gets(&victim, || drop(server.send_to(&packet, asker))), "sent as an answer");
+    assert!(!gets(&victim, || drop(server.send_to(&packet, asker))), "a container sent the packet as a reply");
     lab.close();
 }

@@ -1,4 +1,5 @@
-//! One host: what containers are given, and what of it outlives the daemon.
+//! Tests on a single host: container attachments, and the state that survives a restart of the
+//! daemon.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -61,7 +62,7 @@ async fn open(dir: &Path) -> HostNetwork {
     network
 }
 
-/// A host network that has given a task an address, and ports.
+/// Opens a host network and attaches a task with one address and the given ports.
 fn attached(machine: &Machine, dir: &Dir, task: TaskId, ports: Vec<PublishedPort>) -> (HostNetwork, Attachment) {
     let path = dir.path().to_owned();
     machine.run(async move {
@@ -85,9 +86,9 @@ fn a_container_answers_at_its_address_and_at_its_published_port() {
         assert!(machine.place.ask(to).is_some_and(|answer| answer.starts_with("it")), "{to:?}");
     }
     let inside = Place::at(&attachment.netns);
-    assert!(inside.ask((HOST, published)).is_some(), "the container itself at its published port");
-    assert!(machine.place.ask((Ipv4Addr::LOCALHOST, 8090)).is_some(), "a port of 127.0.0.1 there");
-    assert!(machine.place.ask((HOST, 8090)).is_none() && inside.ask((HOST, 8090)).is_none(), "and nowhere else");
+    assert!(inside.ask((HOST, published)).is_some(), "the container reaches its own published port");
+    assert!(machine.place.ask((Ipv4Addr::LOCALHOST, 8090)).is_some(), "a port published on 127.0.0.1 is reachable there");
+    assert!(machine.place.ask((HOST, 8090)).is_none() && inside.ask((HOST, 8090)).is_none(), "a port published on 127.0.0.1 is not reachable elsewhere");
     assert!(inside.sh("ip link show eth0").contains("mtu 1450"));
     drop((server, inside));
     machine.run(async move {
@@ -116,7 +117,7 @@ fn what_an_earlier_life_gave_is_taken_over_and_what_nobody_owns_goes() {
         assert_eq!(second.attach(kept, &[], &[], &[]).await.unwrap(), given);
         assert!(namespace::is_alive(&given.netns) && !namespace::is_alive(&stray.netns));
         assert!(second.asker(address(1).address).is_some() && second.asker(address(2).address).is_none());
-        assert_eq!(second.view(), view(&[1], Vec::new()), "the last view is there before a manager spoke");
+        assert_eq!(second.view(), view(&[1], Vec::new()), "the last view is restored without a manager");
         (second, given)
     });
     let server = Place::at(&given.netns).serve("kept", 80);
@@ -129,17 +130,17 @@ fn what_an_earlier_life_gave_is_taken_over_and_what_nobody_owns_goes() {
 fn a_namespace_ends_with_its_attachment() {
     let (machine, dir, task) = (machine(), Dir::new(), TaskId::from_bits(1));
     let (network, attachment) = attached(&machine, &dir, task, Vec::new());
-    // A link whose other end is inside lives exactly as long as the namespace.
+    // A veth interface whose peer is in the namespace exists exactly as long as the namespace.
     Place::at(&attachment.netns).sh(&format!("ip link add probe type veth peer name probed netns {}", machine.place.path()));
     assert!(machine.place.sh("ip -o link").contains("probed"));
     machine.run(async move {
         network.detach(task).await.unwrap();
         network.close().await;
     });
-    until("the namespace ends", || !machine.place.sh("ip -o link").contains("probed"));
+    until("the namespace is destroyed", || !machine.place.sh("ip -o link").contains("probed"));
 }
 
-/// One that the same client opens anew would else be deleted in its place.
+/// Otherwise a new connection from the same client port could be deleted instead.
 #[test]
 fn of_a_containers_connections_those_that_have_ended_are_left_to_the_kernel() {
     let (machine, dir, task) = (machine(), Dir::new(), TaskId::from_bits(1));
@@ -153,7 +154,7 @@ fn of_a_containers_connections_those_that_have_ended_are_left_to_the_kernel() {
     drop(server);
     let ended = network.clone();
     machine.run(async move { ended.detach(task).await.unwrap() });
-    until("what goes on is forgotten", || !table().contains("CLOSE_WAIT"));
+    until("the active connection's entry is deleted", || !table().contains("CLOSE_WAIT"));
     assert!(table().contains("TIME_WAIT"), "{}", table());
     drop(half_open);
     machine.run(async move { network.close().await });
@@ -169,7 +170,7 @@ fn an_address_is_nobodys_until_its_connections_are_forgotten() {
         network.attach(old, &[address(1)], &[], &[]).await.unwrap();
         let turn = network.shared.forgetting.lock().await;
         network.detach(old).await.unwrap();
-        assert_eq!(network.asker(address(1).address), None, "the name server knows it no more");
+        assert_eq!(network.asker(address(1).address), None, "the address is no longer a DNS client");
         let refused = network.ready(&*network.shared.state.lock().await, &[address(1)]).unwrap_err();
         assert!(matches!(refused, NetworkError::AddressTaken { task, .. } if task == old), "{refused}");
         drop(turn);
@@ -206,24 +207,25 @@ fn an_address_is_waited_for_and_so_is_a_further_network() {
     });
 }
 
-/// The view with a service at TCP port 8080.
+/// Returns a view with a service published on TCP port 8080.
 fn published(version: u64) -> (Arc<ViewItems>, Version) {
     let mut service = super::three_hosts::service(9, 1, 8080, &[address(1).address]);
     service.ports.truncate(1);
     (view(&[1], vec![ViewItem::Service(service)]), Version(version))
 }
 
-/// How long a port has to be free before it is taken.
+/// Sets how long a port must be free before the cluster may use it.
 async fn rest(network: &HostNetwork, seconds: u64) {
     network.shared.state.lock().await.host_ports.rest = std::time::Duration::from_secs(seconds);
 }
 
-/// Has a program of the host answer `ssh` once at port 8080, and end.
+/// Checks that a program on the host responds with `ssh` on port 8080, and then closes its
+/// listener.
 fn greeted(machine: &Machine, sshd: TcpListener) {
     let answer = std::thread::spawn(move || {
         let (mut stream, _) = sshd.accept().unwrap();
         stream.write_all(b"ssh").unwrap();
-        // The client closes first: its end waits for late packets then, not the port.
+        // The client closes first, so that its socket enters TIME_WAIT instead of the server's.
         assert_eq!(stream.read(&mut [0]).unwrap(), 0);
     });
     let greeting = machine.place.within(|| {
@@ -252,12 +254,12 @@ fn a_port_of_another_program_stays_its_own_until_it_leaves() {
     assert_eq!(first.report().borrow().conflicts, [(8080, Protocol::Tcp)]);
     greeted(&machine, sshd);
 
-    // It starts again, while the host hears of a change.
+    // The program restarts while the host applies a new view.
     let path = dir.path().to_owned();
     let network = machine.run(async move {
         first.apply(&view(&[1, 2], published(3).0.values().map(|item| (**item).clone()).collect()), Version(3)).await.unwrap();
-        assert!(crate::port::is_free(8080, Protocol::Tcp), "as it starts again");
-        // The same at boot, where it comes after the daemon.
+        assert!(crate::port::is_free(8080, Protocol::Tcp), "the port stays free while the program restarts");
+        // The same applies at boot, when the program starts after the daemon.
         end(&first).await;
         let network = HostNetwork::open(config(&path)).await.unwrap();
         assert_eq!(network.report().borrow().conflicts, [(8080, Protocol::Tcp)]);
@@ -269,11 +271,11 @@ fn a_port_of_another_program_stays_its_own_until_it_leaves() {
 
     let left = network.clone();
     machine.run(async move { rest(&left, 1).await });
-    until("the port is taken when it was free for a while", || network.report().borrow().conflicts.is_empty());
-    until("and leads to the service", || machine.place.ask((HOST, 8080)).is_some_and(|answer| answer.starts_with("service")));
+    until("the port is reserved after it has been free for a while", || network.report().borrow().conflicts.is_empty());
+    until("the port reaches the service", || machine.place.ask((HOST, 8080)).is_some_and(|answer| answer.starts_with("service")));
     machine.run(async move {
         network.apply(&view(&[1], Vec::new()), Version(4)).await.unwrap();
-        assert!(crate::port::is_free(8080, Protocol::Tcp), "a port goes with its service");
+        assert!(crate::port::is_free(8080, Protocol::Tcp), "a port is released with its service");
         network.close().await;
     });
 }
@@ -305,7 +307,7 @@ fn the_port_of_names_can_be_published_beside_the_hosts_own_resolvers() {
     }
 }
 
-/// An earlier life of the daemon ends, and leaves everything as it is.
+/// Simulates an exit of the daemon, which leaves the kernel state in place.
 async fn end(network: &HostNetwork) {
     let mut state = network.shared.state.lock().await;
     state.held.clear();
@@ -334,18 +336,18 @@ fn a_host_passes_on_what_is_its_containers_and_nothing_for_its_neighbours() {
 
     let path = dir.path().to_owned();
     let idle = machine.run(async move { HostNetwork::open(config(&path)).await.unwrap() });
-    assert_eq!((near.ask(there), switch().trim()), (None, "0"), "in no cluster");
+    assert_eq!((near.ask(there), switch().trim()), (None, "0"), "outside a cluster");
     machine.run(async move { end(&idle).await });
     let (first, given) = attached(&machine, &dir, TaskId::from_bits(1), Vec::new());
     assert_eq!(near.ask(there), None);
-    assert!(Place::at(&given.netns).ask(there).is_some(), "a container's way out");
-    assert!(guest.ask(there).is_some(), "a machine that another program has on this host");
+    assert!(Place::at(&given.netns).ask(there).is_some(), "outbound traffic of a container");
+    assert!(guest.ask(there).is_some(), "a guest on another program's bridge");
     let path = dir.path().to_owned();
     let network = machine.run(async move {
         end(&first).await;
         open(&path).await
     });
-    assert_eq!(near.ask(there), None, "after another start of the daemon");
+    assert_eq!(near.ask(there), None, "after a restart of the daemon");
     let left = network.clone();
     machine.run(async move { left.apply(&Arc::default(), Version(0)).await.unwrap() });
     assert_eq!((near.ask(there), switch().trim()), (None, "0"), "after the host has left its cluster");
@@ -362,7 +364,7 @@ fn a_host_passes_on_what_is_its_containers_and_nothing_for_its_neighbours() {
 fn the_table_is_replaced_only_when_a_change_is_refused() {
     let (machine, dir) = (machine(), Dir::new());
     let (network, _) = attached(&machine, &dir, TaskId::from_bits(1), Vec::new());
-    // Under the state's lock, so that the audit does not come between.
+    // The state is locked so that the drift check cannot interfere.
     let change = |networks: &'static [u128], damage: &'static str| {
         let (network, place) = (network.clone(), machine.place.clone());
         machine.run(async move {

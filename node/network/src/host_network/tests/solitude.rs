@@ -1,4 +1,4 @@
-//! Hosts without managers.
+//! Tests of hosts that are disconnected from the managers.
 
 use super::three_hosts::{Lab, address, service, underlay, web};
 use crate::tests::lab::until;
@@ -11,7 +11,7 @@ fn without_managers_a_host_leaves_out_those_that_do_not_answer_and_takes_them_ba
     lab.apply(3, &[service(10, 1, 8080, &all(11)), service(11, 1, 8081, &[address(1, 3, 11)])]);
     let network = &lab.host(1).network;
     let shared = network.clone();
-    until("the others have answered", || {
+    until("the peers have replied", || {
         let network = shared.clone();
         lab.host(1).machine.run(async move { network.shared.state.lock().await.silence.whom_to_ask(&network.view(), false).is_empty() })
     });
@@ -19,9 +19,9 @@ fn without_managers_a_host_leaves_out_those_that_do_not_answer_and_takes_them_ba
     lab.host(3).machine.place.sh("ip link set eth0 down");
     assert!(answers().contains("nothing"), "a third of all connections goes to the lost host");
     network.set_alone(true);
-    until("none does", || !answers().contains("nothing"));
+    until("no connection goes to the lost host", || !answers().contains("nothing"));
     lab.host(3).machine.place.sh("ip link set eth0 up");
-    until("its service was left to it", || lab.client.ask((underlay(1), 8081)).is_some());
-    until("it takes part again", || answers().contains("web3"));
+    until("a service with no other endpoint still uses the host", || lab.client.ask((underlay(1), 8081)).is_some());
+    until("the host receives connections again", || answers().contains("web3"));
     lab.close();
 }

@@ -1,4 +1,4 @@
-//! Three hosts and a client on one switch: what network-proof.sh showed, with the real code.
+//! Tests with three hosts and an external client on one switch.
 
 use std::net::Ipv4Addr;
 
@@ -16,7 +16,7 @@ fn net(number: u128) -> NetworkId {
     NetworkId::from_bits(number)
 }
 
-/// The address of container `last` of a host in network 1 or 2.
+/// Returns the address of container `last` of a host in network 1 or 2.
 pub(super) fn address(network: u8, host: u8, last: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, if network == 1 { 196 } else { 201 }, host, last)
 }
@@ -33,7 +33,7 @@ pub(super) fn items(list: Vec<ViewItem>) -> Arc<ViewItems> {
     Arc::new(list.into_iter().map(|item| (item.key(), Arc::new(item))).collect())
 }
 
-/// What every host knows: the nodes, networks 1 and 2, and services.
+/// Returns a host's view with the nodes, networks 1 and 2, and the services.
 fn view(host: u8, services: &[ServiceView]) -> Arc<ViewItems> {
     let own = OwnView { node: NodeId::from_bits(u128::from(host)), number: u16::from(host), pool: NetworkPool::standard() };
     let mut list = vec![ViewItem::Own(own)];
@@ -99,7 +99,7 @@ impl Lab {
             let machine = Machine::new();
             machine.place.plug(&switch, number);
             machine.place.sh("ip route add default via 10.91.0.100; echo 0 > /proc/sys/net/ipv4/ip_forward");
-            until("its link is up", || machine.place.sh("ip link show eth0").contains("state UP"));
+            until("the interface is up", || machine.place.sh("ip link show eth0").contains("state UP"));
             let before = machine.place.snapshot();
             let dir = Dir::new();
             let config = NetworkConfig { tag: format!("{number:05x}"), dir: dir.path().to_owned() };
@@ -115,7 +115,7 @@ impl Lab {
         &self.hosts[usize::from(number) - 1]
     }
 
-    /// Every host gets the view with these services.
+    /// Applies a view with these services on every host.
     pub(super) fn apply(&self, version: u64, services: &[ServiceView]) {
         for number in 1..=3 {
             let (network, view) = (self.host(number).network.clone(), view(number, services));
@@ -123,7 +123,7 @@ impl Lab {
         }
     }
 
-    /// A container; `networks` are those that it is in.
+    /// Creates a container that is attached to `networks`.
     pub(super) fn container(&self, host: u8, last: u8, networks: &[u8]) -> Place {
         let addresses: Vec<TaskAddress> = networks
             .iter()
@@ -141,12 +141,13 @@ impl Lab {
     }
 }
 
-/// Answers of all three backends, each of which saw the client.
+/// Returns the expected responses of all three backends when each sees `client` as the source
+/// address.
 fn all_saw(client: Ipv4Addr) -> Vec<String> {
     (1..=3).map(|host| format!("web{host} saw {client}")).collect()
 }
 
-/// The three backends of a service on port 8080, one on each host.
+/// Starts a service on port 8080 with one backend on each host.
 pub(super) fn web(lab: &Lab) -> (Vec<Place>, Vec<Server>) {
     lab.apply(1, &[]);
     let places: Vec<Place> = (1..=3).map(|host| lab.container(host, 11, &[1])).collect();
@@ -166,18 +167,19 @@ fn a_published_port_and_a_services_address_are_spread_over_all_hosts_and_the_cli
     let other = lab.container(1, 12, &[1]);
     assert_eq!(other.ask_often((vip(1, 10), 80)), all_saw(address(1, 1, 12)));
     let named: Vec<String> = web[0].ask_often((vip(1, 10), 80)).iter().map(|answer| answer[..4].to_owned()).collect();
-    assert_eq!(named, ["web1", "web2", "web3"], "one of them is the asker itself");
+    assert_eq!(named, ["web1", "web2", "web3"], "one of the backends is the client itself");
     let own = Ipv4Addr::new(10, 192, 0, 1);
     for from in [Ipv4Addr::LOCALHOST, underlay(1)] {
         assert_eq!(lab.host(1).machine.place.ask_often((from, 8080)), all_saw(own), "the host itself, at {from}");
     }
     assert_eq!(other.ask_often((underlay(1), 8080)), all_saw(own), "a container, at its host");
-    // Host 2 sees host 1. What it leads back to host 1 comes there from host 2, or the answer would stay on host 1.
+    // Host 2 sees host 1 as the source. Connections that it forwards back to host 1 must use host
+    // 2's address, or the reply would never leave host 1.
     let mut seen = all_saw(underlay(1));
     seen[0] = "web1 saw 10.192.0.2".to_owned();
     assert_eq!(other.ask_often((underlay(2), 8080)), seen, "a container, at another host");
     let _world = lab.client.serve("world", 90);
-    assert_eq!(other.ask((CLIENT, 90)), Some(format!("world saw {}", underlay(1))), "out into the world");
+    assert_eq!(other.ask((CLIENT, 90)), Some(format!("world saw {}", underlay(1))), "outbound traffic");
     lab.close();
 }
 
@@ -197,19 +199,19 @@ fn networks_are_kept_apart() {
         (&inner, (address(1, 2, 11), 80), "another network, on another host"),
         (&inner, (vip(1, 10), 80), "a service of another network"),
         (&inner, (underlay(1), 8080), "a published port, from an internal network"),
-        (&inner, (CLIENT, 90), "the world, from an internal network"),
+        (&inner, (CLIENT, 90), "an external address, from an internal network"),
         (&inner, (underlay(1), 91), "a program of its own host, from an internal network"),
-        (&inner, (RESOLVER, 91), "the same, at the address of the name service"),
+        (&inner, (RESOLVER, 91), "a program of its own host, at the DNS server's address"),
     ] {
         assert_eq!(place.ask(to), None, "{why}");
     }
     let _resolver = lab.host(1).machine.place.serve("resolver", 53);
     for place in [&inner, &web[0]] {
-        assert!(place.ask((RESOLVER, 53)).is_some() && place.ask_udp(5353, (RESOLVER, 53)).is_some(), "the resolver of the host");
+        assert!(place.ask((RESOLVER, 53)).is_some() && place.ask_udp(5353, (RESOLVER, 53)).is_some(), "the DNS server on the host");
     }
     lab.client.sh("ip route add 10.192.0.0/10 via 10.91.0.1");
-    assert_eq!(lab.client.ask((address(1, 1, 11), 80)), None, "the world, at a container's address");
-    assert_eq!(lab.client.ask((vip(1, 10), 80)), None, "the world, at a service's address");
+    assert_eq!(lab.client.ask((address(1, 1, 11), 80)), None, "an external client, at a container's address");
+    assert_eq!(lab.client.ask((vip(1, 10), 80)), None, "an external client, at a service's VIP");
     lab.close();
 }
 
@@ -257,7 +259,7 @@ fn udp_clients_leave_a_container_that_left_the_view() {
     let lab = Lab::new();
     let (_web, _servers) = web(&lab);
     let endpoints: Vec<Ipv4Addr> = (1..=3).map(|host| address(1, host, 11)).collect();
-    // One flow sticks to its backend, until that leaves.
+    // A flow stays with its backend until that backend is removed.
     let first = lab.client.ask_udp(5555, (underlay(1), 8080)).unwrap();
     assert_eq!(lab.client.ask_udp(5555, (underlay(1), 8080)).as_ref(), Some(&first));
     let left: Vec<Ipv4Addr> =
@@ -280,14 +282,15 @@ fn a_service_without_tasks_fails_at_once_and_strangers_packets_do_not_come_in() 
         std::net::TcpStream::connect_timeout(&(vip(1, 99), 80).into(), timeout).unwrap_err()
     });
     assert_eq!(error.kind(), std::io::ErrorKind::HostUnreachable, "{error}");
-    // The client pretends to be host 2: it has a device like it, but not its address.
+    // The client impersonates host 2 with an identical VXLAN device but a different underlay
+    // address.
     let stranger = "ip link add clv type vxlan id 4096 dstport 4789 local 10.91.0.100 nolearning; \
          ip link set clv address 02:43:4c:00:00:02 up; ip addr add 10.192.0.2/32 dev clv; \
          bridge fdb append 02:43:4c:00:00:01 dev clv dst 10.91.0.1; ip route add 10.196.1.0/24 dev clv; \
          ip neigh add 10.196.1.11 lladdr 02:43:4c:00:00:01 dev clv";
     lab.client.sh(stranger);
     assert_eq!(lab.client.ask_udp(4444, (address(1, 1, 11), 80)), None);
-    // The same packets come in when that is host 2's address.
+    // The same packets are accepted once the client's address is that of host 2.
     let mut view = view(1, &[]);
     let peer = ViewItem::Peer(PeerView { node: NodeId::from_bits(2), number: 2, underlay: CLIENT, blocks: Vec::new() });
     Arc::make_mut(&mut view).insert(peer.key(), Arc::new(peer));

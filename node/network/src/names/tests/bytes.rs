@@ -1,4 +1,4 @@
-//! Whatever bytes come, there is a verdict, and what it says can be read and fits.
+//! Property tests: any input is handled, and every response can be parsed and fits its size limit.
 
 use super::*;
 use crate::names::{Asker, Directory, Reply, Verdict, judge};

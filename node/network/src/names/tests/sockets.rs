@@ -1,4 +1,4 @@
-//! The running service, on loopback addresses.
+//! Tests of the running DNS server on loopback addresses.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use hickory_proto::rr::rdata::A;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::time::timeout;
 
-/// Only ends a test that hangs.
+/// A timeout that expires only if a test hangs.
 const HANGS: Duration = Duration::from_secs(60);
 const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
-/// Asks from a network without a way out.
+/// A client that is attached only to an internal network.
 const INSIDE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const STRANGER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
 
@@ -23,7 +23,7 @@ async fn server(upstreams: Upstreams) -> NameServer {
     server_for(Vec::new(), upstreams).await
 }
 
-/// With containers that have name servers of their own.
+/// Starts a server whose clients have their own upstream servers.
 async fn server_for(own: Vec<SocketAddr>, upstreams: Upstreams) -> NameServer {
     let items = Arc::new(view());
     let client = move |networks: &[NetworkId]| Client { networks: networks.to_vec(), view: Arc::clone(&items), servers: own.clone() };
@@ -59,7 +59,7 @@ async fn ask_stream(stream: &mut TcpStream, message: &Message) -> Message {
     Message::from_vec(&timeout(HANGS, frame::read(stream)).await.expect("an answer").unwrap()).unwrap()
 }
 
-/// What a resolver of the world says: this code, and an address when there is none.
+/// Builds an upstream server's response with this code, and with an address if the code is NOERROR.
 fn world(query: &[u8], code: ResponseCode) -> Message {
     let mut message = Message::from_vec(query).unwrap().into_response();
     message.metadata.response_code = code;
@@ -70,7 +70,8 @@ fn world(query: &[u8], code: ResponseCode) -> Message {
     message
 }
 
-/// A resolver of the world on both protocols. Over UDP it says what is wrong before it says what is right.
+/// Starts a fake upstream server on both protocols. Over UDP it sends invalid responses before the
+/// valid one.
 async fn upstream(code: ResponseCode) -> SocketAddr {
     let datagrams = UdpSocket::bind((HERE, 0)).await.unwrap();
     let address = datagrams.local_addr().unwrap();
@@ -188,13 +189,13 @@ async fn a_container_that_asks_too_much_does_not_stop_the_names_of_others() {
     other.bind((INSIDE, 0).into()).unwrap();
     let mut other = other.connect(server.address()).await.unwrap();
     assert_eq!(told(&ask_stream(&mut other, &query("safe", RecordType::A, 1)).await), ["10.202.9.1"]);
-    // 64 of them may wait for the world at a time, for two seconds; the rest was dropped.
+    // One client may have 64 queries waiting upstream for two seconds each. The rest were dropped.
     let mut asked = 0;
     let mut buffer = [0; 512];
     while silent.try_recv(&mut buffer).is_ok() {
         asked += 1;
     }
-    assert!((1..=192).contains(&asked), "{asked} questions were passed on");
+    assert!((1..=192).contains(&asked), "{asked} queries were forwarded");
 }
 
 #[tokio::test]
@@ -230,7 +231,8 @@ async fn a_dropped_service_gives_its_port_back() {
     assert!(frame::read(&mut stream).await.is_err());
 }
 
-/// In a network namespace of its own: on the machine's own loopback the address would stay.
+/// Runs in its own network namespace, because the address would otherwise remain on the host's
+/// loopback interface.
 #[test]
 fn the_address_is_put_on_the_loopback_interface_for_the_host_only() {
     let run = || {

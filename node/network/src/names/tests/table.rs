@@ -1,4 +1,4 @@
-//! Who is told what.
+//! Table-driven tests of the response that each client gets for each query.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ fn ask(message: &Message, networks: &[NetworkId]) -> Verdict {
     judge(&message.to_vec().unwrap(), Some(Asker { networks, directory: &directory }))
 }
 
-/// The verdict in a few words: the answers in order, a response code, or what else is done.
+/// Summarizes a decision as the answers in order, a response code, `forward` or `ignore`.
 fn said(verdict: &Verdict) -> String {
     match verdict {
         Verdict::Forward(failure) => {
@@ -60,7 +60,7 @@ fn names_stand_for_addresses_in_the_askers_networks() {
         ("web.3", A, &[FRONT], "10.200.0.3"),
         ("web.1.back", A, &[FRONT, BACK], "172.20.0.1"),
         ("DATA.2", A, &[BACK], "172.20.1.2"),
-        // No VIP yet: its tasks. Two services share an alias.
+        // A service without a VIP resolves to its tasks. Two services share the alias `shared`.
         ("new", A, &[FRONT], "10.200.2.1"),
         ("shared", A, &[FRONT], "10.200.9.1 10.200.2.1"),
         ("shared", A, &[VAULT], "10.202.9.1"),
@@ -112,7 +112,7 @@ fn nothing_leaves_an_internal_network() {
         ("example.org", A, &[VAULT, FRONT], "forward"),
         ("example.org", A, &[FRONT], "forward"),
         ("localhost", A, &[], "forward"),
-        // The view does not have the network yet: nobody can say whether it is internal.
+        // The network is not in the view yet, so it is unknown whether it is internal.
         ("example.org", A, &[VAULT, UNKNOWN], "ServFail"),
         ("example.org", A, &[UNKNOWN], "ServFail"),
         ("example.org", A, &[FRONT, UNKNOWN], "forward"),
@@ -127,7 +127,8 @@ fn addresses_stand_for_names() {
         ("3.0.200.10.IN-ADDR.ARPA.", PTR, &[FRONT], "web.3."),
         ("1.9.200.10.in-addr.arpa", PTR, &[FRONT], "web."),
         ("1.1.20.172.in-addr.arpa", PTR, &[BACK], "Data.1."),
-        // Of the cluster, but not for this asker; of nobody; asked for something else.
+        // Addresses that are hidden from this client, unassigned addresses, and another record
+        // type.
         ("1.1.20.172.in-addr.arpa", PTR, &[FRONT], "NXDomain"),
         ("1.0.202.10.in-addr.arpa", PTR, &[FRONT, BACK], "NXDomain"),
         ("77.77.200.10.in-addr.arpa", PTR, &[FRONT], "NXDomain"),

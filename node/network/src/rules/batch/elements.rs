@@ -1,4 +1,4 @@
-//! Elements of sets as the kernel takes them, and the values and verdicts that rules have too. Pure; for `batch`.
+//! Pure netlink encoding of set elements, and of the values and verdicts that rules also use.
 
 use std::net::Ipv4Addr;
 
@@ -7,7 +7,7 @@ use cluster_types::Subnet;
 use crate::netfilter::message::{attribute, nested, put_number, put_text};
 use crate::rules::{Key, Value};
 
-/// `NFTA_LIST_ELEM`: one of a list.
+/// `NFTA_LIST_ELEM`, one item of a list.
 pub(super) const ITEM: u16 = 1;
 /// `NFTA_SET_ELEM_*`.
 const KEY: u16 = 1;
@@ -25,7 +25,7 @@ const CHAIN: u16 = 2;
 /// `NFT_GOTO`.
 const GOTO: u32 = (-4_i32).cast_unsigned();
 
-/// An element of a named set. Without its value it is what deletes it.
+/// Encodes an element of a named set. The value is omitted for a deletion.
 pub(super) fn element(key: Key, value: Option<&Value>) -> Vec<u8> {
     let item = |key: Vec<u8>| nested(ITEM, &[key, value.map(data).unwrap_or_default()]);
     let pair = |kind, from: Ipv4Addr, to: Ipv4Addr| bytes(kind, &[from.octets(), to.octets()].concat());
@@ -39,13 +39,14 @@ pub(super) fn element(key: Key, value: Option<&Value>) -> Vec<u8> {
     }
 }
 
-/// A range of addresses is two elements: the second is the first address behind it. One that reaches the last address has none.
+/// Encodes the second element of an interval, which is the first address after it. An interval that
+/// ends at the last address has no such element.
 fn end(subnet: Subnet) -> Option<Vec<u8>> {
     let behind = subnet.range().end().to_bits().checked_add(1)?;
     Some(nested(ITEM, &[bytes(KEY, &behind.to_be_bytes()), put_number(FLAGS, INTERVAL_END)]))
 }
 
-/// An element of a map in a rule.
+/// Encodes an element of an anonymous map.
 pub(super) fn place(at: u32, address: Ipv4Addr) -> Vec<u8> {
     nested(ITEM, &[bytes(KEY, &at.to_ne_bytes()), bytes(DATA, &address.octets())])
 }
@@ -58,12 +59,13 @@ fn data(value: &Value) -> Vec<u8> {
     }
 }
 
-/// An attribute with a value as a register holds it: what packets have is in the network's order, the kernel's own in the host's.
+/// Encodes a register value. Packet data is in network byte order, and kernel metadata is in host
+/// byte order.
 pub(super) fn bytes(kind: u16, value: &[u8]) -> Vec<u8> {
     nested(kind, &[attribute(VALUE, value)])
 }
 
-/// An attribute with a verdict.
+/// Encodes a verdict.
 pub(super) fn verdict(kind: u16, code: u32, chain: Option<&str>) -> Vec<u8> {
     let chain = chain.map(|chain| put_text(CHAIN, chain)).unwrap_or_default();
     nested(kind, &[nested(VERDICT, &[put_number(CODE, code), chain])])

@@ -1,6 +1,7 @@
-//! A rule as the kernel runs it: a list of expressions that load a register, compare it, or act on it. Pure; for `batch`.
+//! Pure encoding of a rule as nftables expressions, each of which loads, compares or acts on a
+//! register.
 //!
-//! The numbers of an expression's attributes stand in the one function that writes it.
+//! The attribute numbers of each expression are defined in the one function that encodes it.
 
 use cluster_types::{EndpointAffinity, Protocol, Subnet};
 
@@ -12,7 +13,7 @@ use crate::rules::{Action, Condition, Lot, Rule, Target};
 
 type Expression = Vec<u8>;
 
-/// `NFT_REG_*`. All is done in the first register, unless two values are needed at once.
+/// `NFT_REG_*`. Only the first register is used, unless two values are needed at once.
 const VERDICT: u32 = 0;
 const FIRST: u32 = 1;
 const SECOND: u32 = 2;
@@ -32,11 +33,11 @@ const STATUS: u32 = 2;
 const MARK: u32 = 3;
 /// `IPS_DST_NAT`.
 const STATUS_LED: u32 = 0x20;
-/// Where an IPv4 header has its addresses.
+/// The offsets of the addresses in an IPv4 header.
 const SOURCE: u32 = 12;
 const DESTINATION: u32 = 16;
 
-/// The expressions of a rule. `map` is the id of its map, if it has one.
+/// Encodes the expressions of a rule. `map` is the ID of its anonymous map, if it has one.
 pub(super) fn of(rule: &Rule, map: u32) -> Vec<Expression> {
     let mut list = rule.when.map(condition).unwrap_or_default();
     list.extend(action(&rule.then, map));
@@ -50,7 +51,7 @@ fn condition(condition: Condition) -> Vec<Expression> {
             vec![address_at(DESTINATION, FIRST), bits(mask(subnet), [0; 4]), compare(EQUAL, &subnet.base().octets())]
         }
         Condition::Drawn(lot, number) => [draw(lot), vec![compare(EQUAL, &number.to_ne_bytes())]].concat(),
-        // Only as many bytes are compared as are given: a whole name is filled up with zeros.
+        // Only the given bytes are compared, so an exact name must be padded with zeros.
         Condition::InBy(prefix) => vec![load("meta", IN_NAME), compare(EQUAL, prefix.as_bytes())],
         Condition::OutBy(prefix) => vec![load("meta", OUT_NAME), compare(EQUAL, prefix.as_bytes())],
         Condition::Bridged => vec![load("meta", IN_KIND), compare(EQUAL, b"bridge\0\0\0\0\0\0\0\0\0\0")],
@@ -101,7 +102,8 @@ fn count(among: u32) -> Expression {
     expression("numgen", &[put_number(to, FIRST), put_number(modulus, among), put_number(kind, in_turn)])
 }
 
-/// Without a seed the kernel would choose one for each rule, and rules and hosts would not agree on a client's number.
+/// Hashes the client's address with a fixed seed. Otherwise the kernel would choose a seed per
+/// rule, and different rules and hosts would map a client to different backends.
 fn hash(among: u32) -> Expression {
     let (from, to, length, modulus, seed) = (1, 2, 3, 4, 5);
     let registers = [put_number(from, SECOND), put_number(to, FIRST)].concat();
@@ -113,7 +115,7 @@ fn address_at(place: u32, register: u32) -> Expression {
     expression("payload", &[put_number(to, register), put_number(base, network_header), put_number(offset, place), put_number(length, 4)])
 }
 
-/// Loads something that the kernel knows of the packet (`meta`) or of its connection (`ct`).
+/// Loads packet metadata (`meta`) or connection state (`ct`) into the first register.
 fn load(name: &str, what: u32) -> Expression {
     let (to, key) = (1, 2);
     expression(name, &[put_number(to, FIRST), put_number(key, what)])
@@ -129,7 +131,7 @@ fn compare(how: u32, value: &[u8]) -> Expression {
     expression("cmp", &[put_number(from, FIRST), put_number(operator, how), bytes(data, value)])
 }
 
-/// Keeps some bits of the register, then turns some.
+/// Applies an AND mask and then an XOR mask to the first register.
 fn bits(kept: [u8; 4], turned: [u8; 4]) -> Expression {
     let (from, to, length, and, xor) = (1, 2, 3, 4, 5);
     expression("bitwise", &[put_number(from, FIRST), put_number(to, FIRST), put_number(length, 4), bytes(and, &kept), bytes(xor, &turned)])
@@ -150,7 +152,8 @@ fn look_up(map: u32) -> Expression {
     expression("lookup", &[put_text(set, RULES_MAP), put_number(from, FIRST), put_number(to, FIRST), put_number(set_id, map)])
 }
 
-/// Leads to the address in the first register, and to the port in another.
+/// Translates the destination to the address in the first register and optionally to the port in
+/// another.
 fn dnat(port_register: Option<u32>) -> Expression {
     let (kind, family, address, port) = (1, 2, 3, 5);
     let (destination, ipv4) = (1, 2);

@@ -1,4 +1,5 @@
-//! `nft` is the witness: a table that our batches changed lists as one that `nft` made of the whole text. Needs root and `nft`.
+//! Tests that use `nft` as the reference: a table changed by our batches must list identically to
+//! one that `nft` loaded from the full text. They require root and `nft`.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use crate::tests::lab::Machine;
 const AFFINITIES: [EndpointAffinity; 2] = [EndpointAffinity::None, EndpointAffinity::ClientIp];
 const NAME: &str = "cluster_test";
 
-/// Two kernels: one is told changes, the other whole documents.
+/// Two network namespaces, of which one receives batches and the other whole documents.
 struct Witness {
     changed: Machine,
     whole: Machine,
@@ -34,19 +35,19 @@ impl Witness {
         Self { changed, whole: Machine::new(), socket }
     }
 
-    /// Loads the first table, and goes to each of the others by a batch.
+    /// Loads the first table and then moves to each following one with a batch.
     fn follow(&self, wishes: impl IntoIterator<Item = Basis>) {
         let mut draft = Draft::default();
         for (number, basis) in wishes.into_iter().enumerate() {
             match draft.turn(basis) {
                 Change::Whole if number == 0 => load(&self.changed, draft.rules().document()),
-                Change::Whole => panic!("wish {number} is no change"),
+                Change::Whole => panic!("input {number} needs a full rewrite"),
                 Change::Steps(steps) => {
-                    self.socket.commit(&batch(NAME, &steps)).unwrap_or_else(|error| panic!("wish {number}: {error}"));
+                    self.socket.commit(&batch(NAME, &steps)).unwrap_or_else(|error| panic!("input {number}: {error}"));
                     load(&self.whole, draft.rules().document());
                     let (changed, whole) = (list(&self.changed), list(&self.whole));
                     let differing = changed.lines().zip(whole.lines()).find(|(ours, theirs)| ours != theirs);
-                    assert!(changed == whole, "wish {number}: {differing:#?}");
+                    assert!(changed == whole, "input {number}: {differing:#?}");
                 }
             }
             draft.written();
@@ -88,7 +89,8 @@ fn service(number: u16, affinity: EndpointAffinity, endpoints: u32, protocols: &
     })
 }
 
-/// Internal networks, numbered in their order, and a peer that has their addresses: each set of ranges has them then.
+/// Returns inputs with numbered internal networks and a peer that owns their addresses, so that
+/// every interval set contains them.
 fn networks(subnets: &[Subnet]) -> Basis {
     let network = |(subnet, number): (&Subnet, u128)| {
         let id = NetworkId::from_bits(number);
@@ -109,7 +111,7 @@ fn subnets(texts: &str) -> Vec<Subnet> {
     texts.split_whitespace().map(|text| text.parse().unwrap()).collect()
 }
 
-/// A failure names the seed that repeats it.
+/// Runs a property test. A failure prints the seed that reproduces it.
 fn check_all(cases: u32, sequences: impl Strategy<Value = Vec<Basis>>) {
     let seed = if let RngSeed::Fixed(seed) = Config::default().rng_seed { seed } else { rand::random() };
     let config = Config { cases, rng_seed: RngSeed::Fixed(seed), max_shrink_iters: 50, failure_persistence: None, ..Config::default() };
@@ -160,7 +162,7 @@ fn ranges_that_touch_each_other_and_the_edges() {
         "",
     ];
     Witness::new().follow(sequence.map(|texts| networks(&subnets(texts))));
-    // Ranges that `nft` made go too.
+    // Ranges that `nft` created can be deleted too.
     Witness::new().follow(sequence.into_iter().rev().skip(3).map(|texts| networks(&subnets(texts))));
 }
 
@@ -194,7 +196,7 @@ fn a_refused_batch_changes_nothing_and_leaves_nothing_in_the_socket() {
     let witness = Witness::new();
     witness.follow([host([])]);
     let before = (list(&witness.changed), witness.socket.generation().unwrap());
-    // The refusals of the larger one do not fit into the socket.
+    // The errors of the larger batch overflow the socket buffer.
     for wrong in [1, 5000] {
         let mut steps = vec![Step::AddChain("new".to_owned())];
         steps.extend(vec![Step::FlushChain("missing".to_owned()); wrong]);

@@ -1,4 +1,4 @@
-//! A table that was made of what changed is the one that is made of everything.
+//! Tests that an incrementally updated table equals one generated from scratch.
 
 use cluster_types::{Delivered as _, EndpointAffinity, EndpointMode, EndpointView, NetworkId, ServiceId, ServiceNetworkView};
 use proptest::prelude::*;
@@ -25,12 +25,12 @@ fn check(old: &Basis, new: &Basis) -> Result<(), TestCaseError> {
 
 proptest! {
     #[test]
-    fn any_turn_makes_the_whole_table(old in wishes::basis(), new in wishes::basis()) {
+    fn any_update_matches_the_whole_table(old in wishes::basis(), new in wishes::basis()) {
         check(&old, &new)?;
     }
 
     #[test]
-    fn a_turn_of_services_makes_the_whole_table((old, new) in wishes::neighbours()) {
+    fn an_update_of_services_matches_the_whole_table((old, new) in wishes::neighbours()) {
         check(&old, &new)?;
         check(&new, &old)?;
     }
@@ -45,7 +45,7 @@ proptest! {
     }
 }
 
-/// A host with 50 services that meet nowhere.
+/// Returns the inputs of a host with 50 services that do not conflict.
 fn many() -> Basis {
     let mut view = wishes::host();
     for number in 1..=50_u8 {
@@ -71,7 +71,7 @@ fn many() -> Basis {
     Basis { tag: "test".to_owned(), view: Arc::new(view), ..Basis::default() }
 }
 
-/// One service gets another endpoint, and another address where one is given.
+/// Changes one endpoint of a service, and its VIP if `vip` is set.
 fn with_another_endpoint(basis: &Basis, number: u8, vip: Option<Ipv4Addr>) -> Basis {
     let mut view = ViewItems::clone(&basis.view);
     let key = cluster_types::ViewKey::Service(ServiceId::from_bits(u128::from(number)));
@@ -88,7 +88,7 @@ fn only_the_service_that_changed_is_made_again() {
     let new = with_another_endpoint(&old, 7, None);
     let way = written(&old).turn_services(&new).expect("nothing else changed");
     assert!(matches!(&way, Change::Steps(steps) if steps.len() == 2), "{way:?}");
-    // One that takes another's address changes the rules of both.
+    // A service that takes another's VIP changes the rules of both.
     let meeting = with_another_endpoint(&old, 7, Some(Ipv4Addr::new(10, 196, 0, 8)));
     assert_eq!(written(&old).turn_services(&meeting), None);
     check(&old, &meeting).unwrap();

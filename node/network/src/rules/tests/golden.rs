@@ -1,4 +1,4 @@
-//! The table of a host with one of everything, as a whole.
+//! Compares the table of a host that uses every feature with a golden file.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;

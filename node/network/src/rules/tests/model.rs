@@ -1,8 +1,9 @@
-//! A kernel that knows chains, sets and elements, and refuses what the real one would.
+//! A model of the kernel's chains, sets and elements that rejects the same operations as the real
+//! kernel.
 
 use crate::rules::{Change, Key, Ruleset, Step, Value};
 
-/// What a table is after a transaction.
+/// Returns the table after a transaction.
 pub(in crate::rules) fn apply(old: &Ruleset, change: &Change) -> Result<Ruleset, String> {
     let Change::Steps(steps) = change else { return Err("the whole document".to_owned()) };
     let mut rules = old.clone();
@@ -14,7 +15,7 @@ pub(in crate::rules) fn apply(old: &Ruleset, change: &Change) -> Result<Ruleset,
 
 fn step(rules: &mut Ruleset, step: &Step) -> Result<(), &'static str> {
     match step {
-        Step::AddChain(name) => rules.chains.insert(name.clone(), Vec::new()).map_or(Ok(()), |_| Err("it is there")),
+        Step::AddChain(name) => rules.chains.insert(name.clone(), Vec::new()).map_or(Ok(()), |_| Err("chain already exists")),
         Step::FlushChain(name) => rules.chains.get_mut(name).map(Vec::clear).ok_or("no such chain"),
         Step::AddRules(name, more) => rules.chains.get_mut(name).map(|chain| chain.extend(more.clone())).ok_or("no such chain"),
         Step::DeleteChain(name) if is_named(rules, name) => Err("in use"),
@@ -35,5 +36,5 @@ fn add(rules: &mut Ruleset, set: &str, key: Key, value: Option<Value>) -> Result
     if matches!(&value, Some(Value::Goto(chain)) if !rules.chains.contains_key(chain)) {
         return Err("no such chain");
     }
-    rules.sets.get_mut(set).ok_or("no such set")?.elements.insert(key, value).map_or(Ok(()), |_| Err("it is there"))
+    rules.sets.get_mut(set).ok_or("no such set")?.elements.insert(key, value).map_or(Ok(()), |_| Err("element already exists"))
 }

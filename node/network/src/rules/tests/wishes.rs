@@ -1,4 +1,4 @@
-//! Views and hosts of all shapes.
+//! Proptest strategies for views and hosts.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -49,7 +49,7 @@ fn services() -> impl Strategy<Value = Vec<ServiceView>> {
     (0_u8..4).map(|id| proptest::option::of(service(id))).collect::<Vec<_>>().prop_map(|list| list.into_iter().flatten().collect())
 }
 
-/// Everything but services.
+/// Generates a view without services.
 fn hosts() -> impl Strategy<Value = ViewItems> {
     (btree_set(0_usize..3, 0..4), btree_set(2_u8..6, 0..4), any::<bool>()).prop_map(|(networks, peers, internal)| {
         let own = OwnView { node: NodeId::from_bits(1), number: 1, pool: NetworkPool::standard() };
@@ -83,7 +83,7 @@ fn with(mut view: ViewItems, services: Vec<ServiceView>) -> Arc<ViewItems> {
     Arc::new(view)
 }
 
-/// What a host's table is made of.
+/// Generates the inputs of a host's table.
 pub(in crate::rules) fn basis() -> impl Strategy<Value = Basis> {
     let at = proptest::option::of(Just(Ipv4Addr::LOCALHOST));
     let forward = (protocol(), 8003_u16..8006, at, address()).prop_map(|(protocol, published, at, address)| Forward {
@@ -107,7 +107,7 @@ pub(in crate::rules) fn basis() -> impl Strategy<Value = Basis> {
     )
 }
 
-/// Two that differ in services and containers alone.
+/// Generates two inputs that differ only in services and containers.
 pub(in crate::rules) fn neighbours() -> impl Strategy<Value = (Basis, Basis)> {
     (basis(), vec(service(0), 0..2), any::<[bool; 4]>(), attached()).prop_map(|(old, first, kept, attached)| {
         let mut view = ViewItems::clone(&old.view);
@@ -118,12 +118,12 @@ pub(in crate::rules) fn neighbours() -> impl Strategy<Value = (Basis, Basis)> {
     })
 }
 
-/// Tables.
+/// Generates a table.
 pub(super) fn rules() -> impl Strategy<Value = Ruleset> {
     basis().prop_map(|basis| desired(&basis.wanted()))
 }
 
-/// A host without services.
+/// Returns the view of a host without services.
 pub(in crate::rules) fn host() -> ViewItems {
     let own = ViewItem::Own(OwnView { node: NodeId::from_bits(1), number: 1, pool: NetworkPool::standard() });
     [(own.key(), Arc::new(own))].into()
