@@ -1,28 +1,30 @@
-//! Which replica gets the next request: of two that chance names, the one that will have answered first, by how long its answers took lately and
-//! how many are open. Where replicas are unequal that is far better than taking turns, and no host needs to know what others send. Pure.
+//! Pure load balancing with the power of two choices and a peak EWMA of latency. Of two random
+//! replicas, it picks the one that is expected to respond first, based on recent latency and
+//! requests in flight. With unequal replicas this is much better than round robin, and it needs no
+//! coordination between hosts.
 
 use std::time::Duration;
 
-/// Below this, times differ by noise.
+/// Latencies below this are treated as equal, because their differences are noise.
 const FAST: Duration = Duration::from_millis(2);
-/// So much more a replica on another host is taken to cost.
+/// The cost multiplier of a replica on another host.
 const FAR: f64 = 1.2;
-/// A new replica's share grows for so long, from a tenth.
+/// The period over which a new replica's share of requests grows from a tenth to full.
 const WARMING: Duration = Duration::from_secs(10);
-/// What is known of a time halves in so long: one that was slow once is tried again.
+/// The half-life of the latency estimate, so that a replica that was slow once is tried again.
 const HALF_LIFE: Duration = Duration::from_secs(1);
 
-/// What is known of a replica.
+/// The load balancing inputs of one replica.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Load {
-    /// Requests that it has not answered whole.
+    /// The number of requests in flight.
     pub(crate) open: usize,
-    /// Until its answers began, of late.
+    /// The recent time to first byte.
     pub(crate) time: Duration,
-    /// For how long it has taken requests.
+    /// How long the replica has been receiving requests.
     pub(crate) age: Duration,
     pub(crate) is_here: bool,
-    /// Whether it failed just now, and is left alone for a while.
+    /// Whether the replica is temporarily ejected after a failure.
     pub(crate) is_out: bool,
 }
 
@@ -36,7 +38,8 @@ impl Load {
     }
 }
 
-/// `load` says nothing of one that must not be taken; `chance` gives a number below another. One that is out is taken only when all are.
+/// Chooses a replica. `load` returns `None` for a replica that must not be chosen, and `chance(n)`
+/// returns a random number below `n`. An ejected replica is chosen only if all are ejected.
 pub(crate) fn choose<T>(all: &[T], load: impl Fn(&T) -> Option<Load>, mut chance: impl FnMut(usize) -> usize) -> Option<&T> {
     let from = |place: usize| all[place..].iter().chain(&all[..place]).filter_map(|one| Some((one, load(one)?)));
     if all.len() <= 1 {
@@ -49,12 +52,13 @@ pub(crate) fn choose<T>(all: &[T], load: impl Fn(&T) -> Option<Load>, mut chance
     Some(if chance(100) as f64 >= 100.0 * better.1.warmth() / worse.1.warmth() { worse.0 } else { better.0 })
 }
 
-/// The time of late with one more: peaks count at once, and fade.
+/// Updates a latency estimate with a new sample. A higher sample takes effect immediately, and a
+/// lower one gradually.
 pub(crate) fn learn(time: Duration, took: Duration) -> Duration {
     if took > time { took } else { time - (time - took) / 8 }
 }
 
-/// What is left of a time that was learned so long ago.
+/// Returns a latency estimate decayed by the time since its last update.
 pub(crate) fn faded(time: Duration, ago: Duration) -> Duration {
     if time <= FAST { time } else { time.mul_f64((-ago.div_duration_f64(HALF_LIFE)).exp2()) }
 }
@@ -65,7 +69,7 @@ mod tests {
 
     use super::*;
 
-    /// How often the first of two is taken, of all 200 things that chance can say.
+    /// Returns how often the first of two replicas is chosen over all 200 possible random outcomes.
     fn share(loads: [Load; 2]) -> usize {
         let takes = |number: &usize| {
             let mut said = [number / 100, 0, number % 100].into_iter();
@@ -85,7 +89,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whoever_is_well_is_taken(out in proptest::collection::vec(any::<Option<bool>>(), 0..6), chance: usize) {
+        fn a_healthy_replica_is_preferred(out in proptest::collection::vec(any::<Option<bool>>(), 0..6), chance: usize) {
             let taken = choose(&out, |out| out.map(|is_out| Load { is_out, ..Load::default() }), |below| chance % below);
             prop_assert_eq!(taken.and_then(|out| *out), out.iter().flatten().copied().min());
         }

@@ -1,5 +1,6 @@
-//! What a router keeps of one service's requests: counts by route and revision, and the last ones themselves. All is in memory; a line is made of a
-//! request only when somebody reads.
+//! The request statistics of one service: counters by route and revision, the access log of recent
+//! requests, and the retry budget. Everything is kept in memory, and a log line is formatted only
+//! when it is read.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
@@ -16,17 +17,19 @@ use crate::line::{Logged, Page, Wanted};
 use crate::replica::Replica;
 use crate::table::{Entry, Way};
 
-/// Requests that are kept: of all services together, and of one at least and at most.
+/// The capacity of the access log: the total for all services, and the minimum and maximum per
+/// service.
 const KEPT: [usize; 3] = [100_000, 20, 5_000];
-/// Bytes that are kept of each text that a client has chosen.
+/// The maximum logged length of each field that the client controls.
 const TEXT: usize = 256;
-/// One request of five may be sent again, and so many at once: more would bring down what is still up.
+/// The retry budget allows one retry per five requests, in bursts of up to `MAX_RETRY_BURST`. More
+/// retries would overload the replicas that still work.
 const REPEAT_COST: u32 = 5;
 const REPEATS: u32 = 1_000;
-/// nginx's status for a client that left before its answer.
+/// nginx's status code for a client that disconnected before the response.
 const LEFT: u16 = 499;
 
-/// See the module.
+/// The counters, access log and retry budget of one service.
 #[derive(Default)]
 pub(crate) struct Book(Mutex<Pages>);
 
@@ -35,10 +38,10 @@ struct Pages {
     counts: BTreeMap<(u64, Arc<str>), RouteTraffic>,
     last: VecDeque<Record>,
     room: usize,
-    /// How many were ever written.
+    /// The total number of entries ever written.
     written: u64,
     held: usize,
-    /// Of repeats; each request pays one back.
+    /// The used part of the retry budget. Each request repays one unit.
     debt: u32,
 }
 
@@ -46,7 +49,8 @@ struct Pages {
 struct Record {
     route: Arc<str>,
     client: IpAddr,
-    /// Method, host, path and id, with spaces between. The query is left out: it often holds secrets.
+    /// The method, host, path and request ID, separated by spaces. The query is omitted because it
+    /// often contains secrets.
     words: String,
     tries: Tries,
     status: u16,
@@ -56,7 +60,7 @@ struct Record {
     ended: SystemTime,
 }
 
-/// What it took to pass a request on.
+/// The upstream attempts of one request.
 #[derive(Clone, Default)]
 pub(crate) struct Tries {
     count: u32,
@@ -64,20 +68,20 @@ pub(crate) struct Tries {
     pub(crate) was_held: bool,
 }
 
-/// A request under way. It is written down when this is dropped.
+/// Records a request in progress. It writes the access log entry when dropped.
 pub(crate) struct Note(Box<(Arc<Book>, Instant, Record)>);
 
-/// A request that waits for a replica.
+/// A guard for a request that is waiting for a replica.
 pub(crate) struct Held(Arc<Book>);
 
 impl Book {
-    /// There are so many services.
+    /// Sets the log's capacity to this service's share, given the number of services.
     pub(crate) fn share(&self, services: usize) {
         let [all, least, most] = KEPT;
         self.0.lock().room = (all / services).clamp(least, most);
     }
 
-    /// Forgets the counts of routes that are gone, and of revisions that are long past.
+    /// Drops the counters of removed routes and old revisions.
     pub(crate) fn keep_only(&self, ways: &[Arc<Way>], newest: u64) {
         let names: BTreeSet<&str> = ways.iter().map(|way| &*way.name).collect();
         self.0
@@ -105,12 +109,14 @@ impl Book {
         (pages.debt < REPEATS * REPEAT_COST).then(|| pages.debt += REPEAT_COST).is_some()
     }
 
-    /// A replica has failed a request, and another gets it. The client notices nothing, so a canary's judge hears of it only by this.
+    /// Records that a replica failed a request that is then retried. The client sees no error, so
+    /// this counter is the only signal for canary analysis.
     pub(crate) fn retried(&self, way: &Way, replica: &Replica) {
         self.0.lock().counts.entry((replica.revision(), Arc::clone(&way.name))).or_default().retries += 1;
     }
 
-    /// A reader who is too slow is told how many he has missed.
+    /// Returns a page of the access log. A reader that has fallen behind gets a line with the
+    /// number of missed entries.
     pub(crate) fn page(&self, wanted: &Wanted, from: Option<u64>) -> Page {
         let pages = self.0.lock();
         let (next, due) = (pages.written, from.map(|from| pages.written.saturating_sub(from)));
@@ -150,7 +156,7 @@ impl Note {
         &mut self.0.2.tries
     }
 
-    /// It counts when its answer begins, for a stream may last for days.
+    /// Counts the request when its response starts, because a stream may last for days.
     pub(crate) fn answered(&mut self, status: u16) {
         let (book, begun, record) = &mut *self.0;
         (record.status, record.began_after) = (status, begun.elapsed());

@@ -1,6 +1,8 @@
-//! Connections of clients, from their accept to their end.
+//! Accepts and serves client connections.
 //!
-//! A retired router closes none under its client: that could be the moment of the next request. HTTP/1 is told with its next answer, HTTP/2 at once.
+//! A retired router never closes an idle connection itself, because that could race with the
+//! client's next request. It sends `Connection: close` with the next HTTP/1 response, and `GOAWAY`
+//! immediately on HTTP/2.
 
 mod balancer;
 mod crowd;
@@ -37,39 +39,42 @@ use crate::refusal::Refusal;
 use crate::router::Router;
 use crate::{tls, visit};
 
-/// After an accept has failed, as when no file can be opened.
+/// The delay before retrying after `accept` fails, for example because no file descriptors are
+/// left.
 pub(crate) const PAUSE: Duration = Duration::from_millis(20);
-/// Bytes of a request's head.
+/// The maximum size of an HTTP/1 request's headers.
 const HEAD: usize = 64 << 10;
-/// Of HTTP/2: requests at the same time, bytes of a head, and bytes on their way for all bodies.
+/// The HTTP/2 limits: concurrent streams, header list size, and the flow control window of a
+/// connection.
 const STREAMS: u32 = 100;
 const LISTED: u32 = 32 << 10;
 const SHARED_WINDOW: u32 = 4 << 20;
-/// What a client still sends is read for so long: a close upon unread bytes would take its answer away.
+/// How long to keep reading from a client before closing. Closing with unread data would reset the
+/// connection and discard the response.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// Who is at the other end of a connection.
+/// The client end of a connection.
 pub(crate) struct Peer {
     pub(crate) address: IpAddr,
     pub(crate) text: HeaderValue,
     pub(crate) scheme: Scheme,
 }
 
-/// What the requests of one connection share.
+/// The state shared by the requests of one connection.
 struct Guest {
     router: Arc<Router>,
     peer: Peer,
-    /// Whose places it takes.
+    /// The address whose connection limit applies.
     counts_as: Option<IpAddr>,
     patience: Arc<Patience>,
 }
 
-/// With or without TLS.
+/// A client stream, with or without TLS.
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
-/// Accepts until the router is retired.
+/// Accepts connections until the router is retired.
 pub(crate) async fn accept(router: Arc<Router>, listener: Arc<TcpListener>, scheme: Scheme) {
     while let Some(accepted) = router.retired.run_until_cancelled(listener.accept()).await {
         match accepted {
@@ -87,7 +92,8 @@ async fn serve(router: Arc<Router>, stream: TcpStream, mut address: IpAddr, sche
     if is_h2 { Box::pin(guest.speak_two(stream)).await } else { guest.speak_one(stream).await }
 }
 
-/// All that comes before HTTP. Says whether that is HTTP/2.
+/// Handles the connection limit, the PROXY protocol and TLS. Returns the stream and whether it uses
+/// HTTP/2.
 async fn greet(router: &Router, mut stream: TcpStream, address: &mut IpAddr, scheme: Scheme) -> io::Result<(Noticed, bool)> {
     let (is_balancer, has_preface) = {
         let routing = &router.table.load().all.routing;
@@ -111,7 +117,8 @@ async fn greet(router: &Router, mut stream: TcpStream, address: &mut IpAddr, sch
 }
 
 impl Guest {
-    /// Most connections rest most of the time, and hyper keeps 16 KB for each. So it has one only while that is in use.
+    /// Serves HTTP/1. Most connections are idle most of the time and hyper keeps 16 KB for each, so
+    /// hyper owns the connection only while it is active.
     async fn speak_one(self: Arc<Self>, mut stream: Noticed) {
         while let Some(resting) = Box::pin(self.until_rest(stream)).await {
             stream = resting;
@@ -119,7 +126,8 @@ impl Guest {
         }
     }
 
-    /// Gives the connection back, unless it has ended.
+    /// Serves requests until the connection is idle and returns it, or returns `None` if it was
+    /// closed.
     async fn until_rest(self: &Arc<Self>, stream: Noticed) -> Option<Noticed> {
         let mut builder = http1::Builder::new();
         builder.max_header_size(HEAD).max_buf_size(WINDOW as usize).header_read_timeout(None);
@@ -131,7 +139,7 @@ impl Guest {
             lull = self.patience.lull(&self.router.limits) => if lull == Lull::Over { return None } else { None },
         };
         let (mut stream, unread) = connection.into_parts().map(|parts| (parts.io.into_inner(), parts.read_buf))?;
-        // A copy, for the piece would hold the whole buffer.
+        // The bytes are copied because a slice would keep the whole buffer alive.
         stream.unread = [unread, stream.unread].concat().into();
         match ended {
             None => return Some(stream),
@@ -162,7 +170,7 @@ impl Guest {
         busy.place = is_h2.then(|| self.router.crowd.enter(self.counts_as, &self.router.limits).ok()).flatten();
         async move {
             let mut response = if busy.had_length && request.headers().contains_key(header::TRANSFER_ENCODING) {
-                Refusal::unclear("the length of its body can be read in two ways").response()
+                Refusal::unclear("the request has both Content-Length and Transfer-Encoding headers").response()
             } else if is_h2 && busy.place.is_none() {
                 Refusal::CROWDED.response()
             } else {

@@ -1,5 +1,6 @@
-//! What a request says of itself, as far as it may be believed, and what of that goes on to a replica. Each request is written anew from these
-//! parts, so no replica reads another host, path or length than we did.
+//! Validates a request's method, target and headers, and prepares them for a replica. Each upstream
+//! request is rebuilt from the validated parts, so a replica cannot see a different host, path or
+//! length than the router did.
 
 mod path;
 
@@ -22,37 +23,37 @@ static FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 static HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 static PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
-/// How often a request came through a router of the cluster.
+/// Counts how many times a request has passed through the cluster's routers, to detect loops.
 static ROUNDS: HeaderName = HeaderName::from_static("x-cluster-rounds");
-/// So many headers a request gets from us.
+/// The number of headers that the router adds to a request.
 const ADDED: usize = 7;
-/// Headers of one connection, beside those that `Connection` names.
+/// The hop-by-hop headers, in addition to those listed in `Connection`.
 const OF_THE_CONNECTION: [&str; 8] =
     ["connection", "keep-alive", "proxy-authenticate", "proxy-authorization", "proxy-connection", "te", "transfer-encoding", "upgrade"];
-/// The beginnings of what only we and trusted balancers say.
+/// The name prefixes of the headers that only the router and trusted load balancers may set.
 const OURS: [&str; 3] = ["x-forwarded-", "forwarded", "x-real-ip"];
 
-/// A request without its body, as a replica will get it.
+/// A request without its body, as it will be sent to a replica.
 #[derive(Clone)]
 pub(crate) struct Head {
     pub(crate) parts: Parts,
-    /// Without port, in small letters.
+    /// The host name in lowercase, without the port.
     pub(crate) host: String,
     pub(crate) client: IpAddr,
-    /// What the client used: a balancer may have ended its TLS.
+    /// The scheme that the client used. A load balancer may have terminated TLS.
     pub(crate) scheme: Scheme,
 }
 
 impl Head {
     pub(crate) fn read(mut parts: Parts, has_body: bool, peer: &Peer, routing: &Routing) -> Result<Self, Refusal> {
         let (named, rounds) = (authority(&parts)?, next_round(&parts.headers)?);
-        let host = bare(&named).ok_or(Refusal::unclear("its Host is no name"))?;
+        let host = bare(&named).ok_or(Refusal::unclear("invalid Host header"))?;
         let mut codings = parts.headers.get_all(header::TRANSFER_ENCODING).iter();
         if codings.next().is_some_and(|only| !only.as_bytes().eq_ignore_ascii_case(b"chunked")) || codings.next().is_some() {
-            return Err(Refusal::unclear("its body has another coding than chunked"));
+            return Err(Refusal::unclear("unsupported Transfer-Encoding: only chunked is allowed"));
         }
         let target = parts.uri.path_and_query().filter(|_| parts.method != Method::CONNECT);
-        parts.uri = path::plain(target.cloned().ok_or(Refusal::unclear("it names no path"))?)?.into();
+        parts.uri = path::plain(target.cloned().ok_or(Refusal::unclear("the request target must be a path"))?)?.into();
         let is_trusted = !routing.proxy_protocol && routing.trusts(peer.address);
         let may_upgrade = parts.version == Version::HTTP_11 && !has_body;
         renew(&mut parts.headers, is_trusted, may_upgrade);
@@ -69,7 +70,10 @@ impl Head {
         Ok(head)
     }
 
-    /// The client is the last one before the balancers; what stands before him is his own word. Gives the way from him on, and him.
+    /// Takes the client's address and scheme from a trusted load balancer's headers. The client is
+    /// the last address in `X-Forwarded-For` before the trusted ones, and earlier entries are
+    /// dropped because the client could have forged them. Returns the new `X-Forwarded-For` and
+    /// `X-Real-IP` values.
     fn believe(&mut self, routing: &Routing) -> (HeaderValue, HeaderValue) {
         let mut way = self.client.to_string();
         for before in words(&self.parts.headers, &FOR).rev().map_while(|word| word.parse::<IpAddr>().ok()) {
@@ -94,7 +98,7 @@ impl Head {
         Request::from_parts(parts, body)
     }
 
-    /// The same client's question to another service, without a body.
+    /// Builds a GET request without a body to another service on behalf of the same client.
     pub(crate) fn aside(&self, host: &str, target: &str) -> Result<Self, Refusal> {
         let mut aside = self.clone();
         (aside.parts.method, aside.parts.uri) = (Method::GET, target.parse().map_err(|_| Refusal::CLOSED)?);
@@ -105,20 +109,22 @@ impl Head {
         Ok(aside)
     }
 
-    /// Its path and query.
+    /// Returns the path and query.
     pub(crate) fn target(&self) -> &str {
         self.parts.uri.path_and_query().map_or("/", PathAndQuery::as_str)
     }
 
-    /// The query stays. What a step makes of a path must be as plain as what a client sends.
+    /// Replaces the path and keeps the query. A path from a middleware is normalized and validated
+    /// like one from a client.
     pub(crate) fn set_path(&mut self, path: &str) -> Result<(), Refusal> {
         let query =
             self.parts.uri.query().map(|query| format!("{}{query}", if path.contains('?') { '&' } else { '?' })).unwrap_or_default();
-        let target = format!("/{path}{query}").try_into().map_err(|_| Refusal::unclear("its path is too long"))?;
+        let target = format!("/{path}{query}").try_into().map_err(|_| Refusal::unclear("the request path is too long"))?;
         path::plain(target).map(|plain| self.parts.uri = plain.into())
     }
 
-    /// The same request as a careless server reads its path, if that may be otherwise.
+    /// Returns the request with its path as a lenient server would interpret it, if that may
+    /// differ.
     pub(crate) fn loosely(&self) -> Result<Option<Self>, Refusal> {
         let Some(path) = path::loose(self.parts.uri.path()) else { return Ok(None) };
         let mut loose = self.clone();
@@ -134,7 +140,8 @@ impl Head {
         all.split(';').find_map(|cookie| cookie.trim().strip_prefix(name)?.strip_prefix('='))
     }
 
-    /// A handshake that had no answer has opened nothing, so an upgrade is as its method.
+    /// Returns whether the request can be retried. An upgrade request is treated like its method,
+    /// because a handshake without a response has opened nothing.
     pub(crate) fn may_repeat(&self) -> bool {
         self.parts.method.is_idempotent()
     }
@@ -158,11 +165,11 @@ fn authority(parts: &Parts) -> Result<HeaderValue, Refusal> {
     match (named.next(), named.next(), parts.uri.authority().map(Authority::as_str)) {
         (None, _, Some(authority)) if parts.version == Version::HTTP_2 => Ok(value(authority)),
         (Some(host), None, authority) if authority.is_none_or(|it| it.as_bytes().eq_ignore_ascii_case(host.as_bytes())) => Ok(host.clone()),
-        _ => Err(Refusal::unclear("a request has one Host, and that is the one of its address")),
+        _ => Err(Refusal::unclear("the request must have exactly one Host header, which must match the request target")),
     }
 }
 
-/// The host without its port and the dot at its end.
+/// Returns the lowercase host without its port and trailing dot, or `None` if it is invalid.
 fn bare(named: &HeaderValue) -> Option<String> {
     let named = named.to_str().ok()?;
     let (host, port) = named.rsplit_once(':').filter(|_| !named.ends_with(']')).unwrap_or((named, ""));
@@ -177,14 +184,15 @@ fn next_round(headers: &HeaderMap) -> Result<HeaderValue, Refusal> {
     ["1", "2", "3"].get(rounds).copied().map(HeaderValue::from_static).ok_or(Refusal::CIRCLE)
 }
 
-/// Makes the headers of the client's connection those of ours. It comes before we add any, so no client has ours taken away.
+/// Replaces the client's hop-by-hop headers with those for the upstream connection. This runs
+/// before the router adds its own headers, so a client cannot have them removed.
 fn renew(headers: &mut HeaderMap, is_trusted: bool, may_upgrade: bool) {
     let takes_trailers = names(headers, &header::TE, "trailers");
-    // Within HTTP/2 a client would send requests that no route has seen.
+    // After an upgrade to HTTP/2, a client could send requests that bypass routing.
     let is_http = |word: &str| ["h2", "http/"].iter().any(|front| is_spelled(word, front));
     let upgrade = headers.get(header::UPGRADE).filter(|_| may_upgrade && names(headers, &header::CONNECTION, "upgrade"));
     let upgrade = upgrade.filter(|it| it.to_str().is_ok() && !words(headers, &header::UPGRADE).any(is_http)).cloned();
-    // We ask for the body ourselves. `Proxy` becomes HTTP_PROXY to a CGI program.
+    // The router handles `Expect` itself. A CGI program would turn `Proxy` into HTTP_PROXY.
     strip(headers, |name| {
         ["expect", "proxy"].contains(&name) || (OURS.iter().any(|it| is_spelled(name, it)) && (!is_trusted || name.contains('_')))
     });
@@ -194,14 +202,15 @@ fn renew(headers: &mut HeaderMap, is_trusted: bool, may_upgrade: bool) {
     if let Some(upgrade) = upgrade {
         headers.extend([(header::CONNECTION, HeaderValue::from_static("Upgrade")), (header::UPGRADE, upgrade)]);
     }
-    // HTTP/2 sends cookies one by one, and older servers read the first.
+    // HTTP/2 sends each cookie as a separate header, but older servers read only the first.
     if headers.get_all(header::COOKIE).iter().nth(1).is_some() {
         let all = headers.get_all(header::COOKIE).iter().map(HeaderValue::as_bytes).collect::<Vec<_>>().join(&b"; "[..]);
         headers.insert(header::COOKIE, HeaderValue::from_bytes(&all).unwrap_or_else(|_| value("")));
     }
 }
 
-/// Takes away what belongs to one connection alone, and what `also` names. A length beside a coding is not that of the body.
+/// Removes the hop-by-hop headers and those for which `also` returns true. `Content-Length` is
+/// removed if `Transfer-Encoding` overrides it.
 pub(crate) fn strip(headers: &mut HeaderMap, also: impl Fn(&str) -> bool) {
     let named: Vec<&str> = words(headers, &header::CONNECTION).filter(|word| !word.eq_ignore_ascii_case("keep-alive")).take(32).collect();
     let goes = |name: &str| {
@@ -212,19 +221,21 @@ pub(crate) fn strip(headers: &mut HeaderMap, also: impl Fn(&str) -> bool) {
     going.iter().for_each(|name| drop(headers.remove(name)));
 }
 
-/// Takes a header away in all its spellings.
+/// Removes a header, including its spellings with `_` or `.` instead of `-`.
 pub(crate) fn remove(headers: &mut HeaderMap, name: &HeaderName) {
     let is_same = |other: &&HeaderName| other.as_str().len() == name.as_str().len() && is_spelled(other.as_str(), name.as_str());
     headers.keys().filter(is_same).cloned().collect::<Vec<_>>().iter().for_each(|other| drop(headers.remove(other)));
 }
 
-/// Whether a name begins so, to a server that reads `_` and `.` as `-`.
+/// Returns whether `name` starts with `front`, ignoring case and treating `_` and `.` as `-` like
+/// some servers do.
 fn is_spelled(name: &str, front: &str) -> bool {
     let plain = |byte: u8| if matches!(byte, b'_' | b'.') { b'-' } else { byte.to_ascii_lowercase() };
     name.len() >= front.len() && name.bytes().zip(front.bytes()).all(|(one, other)| plain(one) == plain(other))
 }
 
-/// The words of a header that is a list. One that is no text is the empty one.
+/// Returns the tokens of a comma-separated header. A token that is not valid UTF-8 becomes an empty
+/// string.
 pub(crate) fn words<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl DoubleEndedIterator<Item = &'a str> + use<'a> {
     let all = headers.get_all(name).into_iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
     all.map(|word| str::from_utf8(word.trim_ascii()).unwrap_or_default())
@@ -238,7 +249,8 @@ pub(crate) fn has_type(headers: &HeaderMap, front: &str) -> bool {
     headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(front.as_bytes()))
 }
 
-/// Of texts that were headers or addresses before, and so have no control character.
+/// Converts text to a header value. The text must come from a header or an address, so that it has
+/// no control characters.
 pub(crate) fn value(text: &str) -> HeaderValue {
     HeaderValue::from_str(text).unwrap_or(HeaderValue::from_static(""))
 }

@@ -1,6 +1,7 @@
-//! A body that comes in, from a client or from a replica. Its end is its sender's word that it is whole.
+//! Reads a body from a client or a replica, and reports its end only if the sender completed it.
 //!
-//! hyper lets a stream of HTTP/2 that is reset with NO_ERROR end like a whole one. Passed on so, half an upload would be stored.
+//! hyper treats an HTTP/2 stream that is reset with NO_ERROR as complete. If the router forwarded
+//! it that way, a replica would store half an upload.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -10,14 +11,14 @@ use http::Version;
 use http_body::{Body as _, Frame};
 use hyper::body::Incoming;
 
-/// Why a body broke off.
+/// The error of an incomplete body.
 pub(crate) type Broken = Box<dyn std::error::Error + Send + Sync>;
 pub(crate) type Polled = Poll<Option<Result<Frame<Bytes>, Broken>>>;
 
-/// The next piece.
+/// Polls the next frame of a body.
 pub(crate) fn poll(body: &mut Incoming, version: Version, context: &mut Context<'_>) -> Polled {
     Poll::Ready(match ready!(Pin::new(&mut *body).poll_frame(context)?) {
-        None if version == Version::HTTP_2 && !body.is_end_stream() => Some(Err("its stream was reset".into())),
+        None if version == Version::HTTP_2 && !body.is_end_stream() => Some(Err("the HTTP/2 stream was reset".into())),
         frame => frame.map(Ok),
     })
 }

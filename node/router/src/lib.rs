@@ -1,12 +1,18 @@
-//! Answers the world's requests on ports 80 and 443 of this host, and passes each on to a replica of the service whose route it is.
+//! The HTTP reverse proxy. It serves ports 80 and 443 on this host and forwards each request to a
+//! replica of the service whose route matches.
 //!
-//! A router is a process of its own, without privileges ([`process`]). The daemon starts it, hands it the ports and tells it the network view
-//! ([`Routers`]); it goes on without the daemon. It knows neither managers nor tasks. The way of a request:
+//! A router is a separate, unprivileged process ([`process`]). The daemon starts it, passes it the
+//! listening sockets and sends it the network view ([`Routers`]), and it keeps running without the
+//! daemon. It has no knowledge of managers or tasks.
 //!
-//! 1. `door`: a connection, its TLS, and how long its client may take.
-//! 2. `visit`: one request. `head` checks it, `table` finds its route, and each `step` of that does its part.
-//! 3. `pass`: a `replica` of the `service` is chosen and asked over a connection of its `pool`, again where that is right.
-//! 4. `upload`, `answer` and `tunnel` carry the bodies; the `book` counts.
+//! A request passes through these modules:
+//!
+//! 1. `listener` accepts the connection, terminates TLS and enforces client timeouts.
+//! 2. `request` handles one request: `head` validates it, `table` finds its route, and the route's
+//!    `middleware` runs.
+//! 3. `forward` chooses a `replica` of the `service`, sends the request over a connection from its
+//!    `pool`, and retries where that is safe.
+//! 4. `upload`, `response_body` and `tunnel` stream the bodies, and `stats` records the request.
 
 mod answer;
 mod balance;

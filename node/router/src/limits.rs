@@ -1,27 +1,30 @@
-//! What a router bears of clients and of replicas. Tests make them smaller.
+//! The router's timeouts and limits for clients and replicas. Tests use smaller values.
 
 use std::time::Duration;
 
-/// See the module.
+/// The router's timeouts and limits.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
-    /// For a handshake, for the head of a request, and for each [`Self::pace`] of its body.
+    /// The timeout for a handshake, for a request's headers, and for every [`Self::pace`] bytes of
+    /// its body.
     pub(crate) head: Duration,
-    /// Bytes.
+    /// The number of body bytes that a client must send within each [`Self::head`] period.
     pub(crate) pace: usize,
-    /// For a connection without a request: longer than balancers before us keep theirs.
+    /// The timeout of an idle connection. It is longer than that of load balancers in front of the
+    /// router.
     pub(crate) idle: Duration,
-    /// For a client that takes nothing of its answer.
+    /// The timeout for a client that does not read its response.
     pub(crate) stall: Duration,
-    /// Until a replica begins its answer, unless the route says otherwise.
+    /// The timeout for a replica's response headers, unless the route overrides it.
     pub(crate) answer: Duration,
-    /// For a request that waits until its service has a replica.
+    /// How long a request may wait for its service to have a replica.
     pub(crate) hold: Duration,
-    /// Requests of one service that may wait so.
+    /// The maximum number of waiting requests per service.
     pub(crate) held: usize,
-    /// Connections of all clients.
+    /// The maximum number of client connections.
     pub(crate) connections: usize,
-    /// Connections from one address: an office or a mobile network has many people behind it.
+    /// The maximum number of connections from one address. It is high because an office or a mobile
+    /// network has many users behind one address.
     pub(crate) per_address: usize,
 }
 

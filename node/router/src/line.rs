@@ -1,6 +1,8 @@
-//! What a daemon and a router say to each other: over the router's unix socket, one call for each connection, as JSON with sockets beside it.
+//! The control protocol between the daemon and a router. Each connection to the router's Unix
+//! socket carries one request and its response as JSON, with file descriptors as ancillary data.
 //!
-//! After an upgrade a daemon talks to the router of the build before it, so these words outlive a version.
+//! After an upgrade, the daemon talks to a router of the previous version, so the names of variants
+//! and fields must not change.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
@@ -15,43 +17,47 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, Interest};
 use tokio::net::UnixStream;
 
-/// Bytes of a message.
+/// The maximum size of a message.
 const BYTES: u32 = 128 << 20;
 
-/// What a daemon wants.
+/// A request from the daemon to a router.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Call {
-    /// Answered by a [`Hello`] with the sockets of its ports.
+    /// Identifies the router. The response is a [`HelloResponse`] with the listening sockets.
     Hello,
-    /// Answered by the addresses of those that get no new requests and have not answered all old ones.
+    /// Updates the network view. The response lists the addresses of draining replicas, which get
+    /// no new requests but still have some in flight.
     View(Delivery<ViewItem>),
-    /// Serve with these.
+    /// Updates the certificates.
     Certificates(Delivery<Bundle>),
-    /// Accept on the socket that comes with it.
+    /// Starts accepting connections on the attached socket.
     Listen(Scheme),
-    /// Accept no more, and end when the last client is gone.
+    /// Stops accepting connections. The router exits when its last client is gone.
     Retire,
-    /// Answered when the router wants a successor. That the line breaks says that it has ended.
+    /// Waits until the router asks to be replaced. A closed connection means that the router has
+    /// exited.
     Watch,
-    /// Answered by what was counted for the services with these names, or for all.
+    /// Returns the traffic counters of the named services, or of all services if the list is empty.
     Traffic(Vec<String>),
-    /// Answered by a [`Page`]: of the requests from this number on, or of those that are wanted at first.
+    /// Returns an [`AccessLogPage`] that starts at the given cursor, or else with the entries that
+    /// the query selects.
     Requests(Wanted, Option<u64>),
 }
 
-/// What a router is.
+/// The version and ports of a router.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Hello {
-    /// What its daemon called the program.
+    /// The identifier of the router's binary, as given by the daemon that started it.
     pub(crate) build: String,
-    /// Where it accepts.
+    /// The ports on which the router accepts connections.
     pub(crate) ports: Vec<Scheme>,
 }
 
-/// A certificate with its key.
+/// A certificate chain with its private key.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Bundle {
-    /// Its object, and when it came.
+    /// The ID of the certificate's object, and the time at which the cluster obtained the
+    /// certificate.
     pub(crate) key: (NamedId, u64),
     pub(crate) pem: String,
 }
@@ -64,34 +70,34 @@ impl Delivered for Bundle {
     }
 }
 
-/// Which requests somebody wants to read.
+/// Selects entries of the access log.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Wanted {
-    /// The name of their service.
+    /// The name of the service.
     pub service: String,
-    /// So many from the end; none is all.
+    /// The number of most recent entries to return, or `None` for all.
     pub tail: Option<u64>,
-    /// Only those that ended since then, in nanoseconds since 1970.
+    /// Returns only requests that ended at or after this time, in nanoseconds since the Unix epoch.
     pub since_ns: Option<u64>,
 }
 
-/// A line of the log of requests.
+/// A line of the access log.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Logged {
-    /// When the request ended, in nanoseconds since 1970.
+    /// The time at which the request ended, in nanoseconds since the Unix epoch.
     pub at_ns: u64,
-    /// A JSON object.
+    /// The entry as a JSON object.
     pub text: String,
 }
 
-/// Some lines, and the number of the next.
+/// Lines of the access log, and the cursor of the next entry.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Page {
     pub(crate) lines: Vec<Logged>,
     pub(crate) next: u64,
 }
 
-/// The sockets travel with the message's length.
+/// Sends a length-prefixed message. The sockets are attached to the length prefix.
 pub(crate) async fn send(line: &mut UnixStream, message: &impl Serialize, sockets: &[BorrowedFd<'_>]) -> io::Result<()> {
     let text = serde_json::to_vec(message)?;
     let length = u32::try_from(text.len()).map_err(io::Error::other)?.to_be_bytes();

@@ -1,5 +1,6 @@
-//! Passes one request on to a service. It is sent again only when no replica has seen it, or when twice is as good as once (RFC 9110, 9.2.2) and
-//! its body is still whole. While the service has no replica that takes connections, it waits.
+//! Forwards one request to a service. The request is retried only if no replica has processed it,
+//! or if it is idempotent (RFC 9110, 9.2.2), and only while its body can be replayed. It waits
+//! while the service has no replica that accepts connections.
 
 use std::error::Error as _;
 use std::sync::Arc;
@@ -21,16 +22,17 @@ use crate::service::Wish;
 use crate::table::Entry;
 use crate::upload::Upload;
 
-/// How often a request is sent again that a replica may have seen, and one that none has begun.
+/// The maximum number of retries of a request that a replica may have processed, and of one that no
+/// replica has processed.
 const REPEATS: u32 = 2;
 const RETURNS: u32 = 8;
-/// Before replicas that refused are tried again: at least, and at most.
+/// The minimum and maximum delay before retrying replicas that refused the connection.
 const SOON: Duration = Duration::from_millis(20);
 const LATER: Duration = Duration::from_millis(500);
-/// Statuses by which a replica says that it is of no use now.
+/// The status codes that count as a failure of the replica.
 const UNFIT: [StatusCode; 3] = [StatusCode::BAD_GATEWAY, StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT];
 
-/// See the module.
+/// Forwards one request to the replicas of a service.
 pub(crate) struct Pass<'a> {
     pub(crate) router: &'a Router,
     pub(crate) entry: &'a Entry,
@@ -41,15 +43,16 @@ pub(crate) struct Pass<'a> {
     pub(crate) tries: &'a mut Tries,
 }
 
-/// Why a try brought no answer.
+/// The reason why an attempt produced no response.
 enum Miss {
-    /// There was no connection.
+    /// The connection could not be established.
     Unreached,
-    /// The replica has not begun with it.
+    /// The replica did not start processing the request.
     Returned,
-    /// The connection ended before the answer. One that was used before may just have been closed as unused.
+    /// The connection closed before the response. A reused connection may merely have been closed
+    /// as idle.
     Broken { was_used: bool },
-    /// Nothing would be better at another one.
+    /// Retrying on another replica would not help.
     Final(Refusal),
 }
 
@@ -94,7 +97,8 @@ impl Pass<'_> {
         self.entry.service.book.retried(&self.entry.way, replica);
     }
 
-    /// By the newest table. One that has just left is in no newer one.
+    /// Chooses a replica from the latest table. If that replica has just been removed, the table is
+    /// loaded again, and the newer one no longer contains it.
     fn choose(&self, now: Instant) -> Option<Open> {
         loop {
             let table = self.router.table.load();
@@ -104,7 +108,8 @@ impl Pass<'_> {
         }
     }
 
-    /// The only replica is being replaced, or a new one does not listen yet. Nobody waits for those that have refused for long.
+    /// Waits for a replica, because the only one is being replaced or a new one is not listening
+    /// yet. Fails instead if all replicas have been failing for a long time.
     async fn wait(&mut self, begun: Instant, held: &mut Option<Held>) -> Result<Open, Refusal> {
         let limits = self.router.limits;
         loop {
@@ -125,7 +130,8 @@ impl Pass<'_> {
         }
     }
 
-    /// The next replica may start only when the last one has answered all.
+    /// Returns how long a request may wait. It includes drain time, because the next replica may
+    /// start only after the previous one has drained.
     fn patience(&self) -> Duration {
         self.router.limits.hold + drain_limit(&self.entry.service.routes.list).min(self.router.limits.hold)
     }
@@ -156,7 +162,9 @@ impl Pass<'_> {
         })
     }
 
-    /// The time counts from the last piece of the body. A stream may begin when it has something to say.
+    /// Completes when the response timeout expires, counted from the last chunk of the request
+    /// body. gRPC and event streams have no default timeout, because they may not respond until
+    /// they have data.
     async fn overdue(&self) {
         let given = self.entry.way.route.timeout;
         let limit = given.unwrap_or(self.router.limits.answer);
@@ -170,7 +178,9 @@ impl Pass<'_> {
         }
     }
 
-    /// One that fails at once must not look fast, and an upload takes as long as its client.
+    /// Updates a replica's latency and failure statistics. Fast failures do not count as latency,
+    /// because they would make the replica look fast. Large uploads do not count either, because
+    /// their duration depends on the client.
     fn judge(&self, Open(replica): &Open, outcome: Result<StatusCode, &Miss>, took: Duration, now: Instant) {
         let has_failed = match outcome {
             Ok(status) => UNFIT.contains(&status),
@@ -184,7 +194,7 @@ impl Pass<'_> {
     }
 }
 
-/// HTTP/2 lets a server say so (RFC 9113, 8.7).
+/// Returns whether an HTTP/2 server indicated that it did not process the request (RFC 9113, 8.7).
 fn was_not_begun(error: &hyper::Error) -> bool {
     let said = error.source().and_then(|cause| cause.downcast_ref::<h2::Error>()).filter(|said| said.is_remote());
     said.is_some_and(|said| said.reason() == Some(if said.is_go_away() { h2::Reason::NO_ERROR } else { h2::Reason::REFUSED_STREAM }))

@@ -1,7 +1,9 @@
-//! The connections to one port of one replica that are free. Each carries one request at a time.
+//! The pool of idle connections to one port of one replica. Each connection carries one request at
+//! a time.
 //!
-//! A server may close an unused connection just as a request is sent over it, and nobody can know then whether it was carried out. So what must not
-//! be sent twice goes over a connection that is unused for less than half of what this server was seen to bear, or over a new one.
+//! A server may close an idle connection just as a request is sent, and it is then unknown whether
+//! the request was processed. A request that cannot be retried therefore uses a new connection, or
+//! one that has been idle for less than half of the server's observed keep-alive time.
 
 mod cord;
 
@@ -24,17 +26,19 @@ pub(crate) use self::cord::Cords;
 use crate::tls;
 use crate::upload::Sent;
 
-/// How long a replica may take to accept a connection: it is near, and one packet may be lost.
+/// The timeout for connecting to a replica. It is short because replicas are nearby, but it allows
+/// for one lost packet.
 const CONNECTED: Duration = Duration::from_millis(1_500);
 const KEPT: usize = 1_024;
-/// What a server is believed to bear at most, whatever was seen.
+/// The upper bound on a server's assumed keep-alive time, regardless of observations.
 const BORNE: Duration = Duration::from_secs(2);
-/// For so long a close is remembered: it may have had another reason than time.
+/// How long an observed close limits the keep-alive estimate. It expires because the close may have
+/// had another cause.
 const REMEMBERED: Duration = Duration::from_secs(10);
-/// Bytes that wait for a slow side, in each direction.
+/// The number of bytes buffered for a slow peer in each direction.
 pub(crate) const WINDOW: u32 = 256 << 10;
 
-/// See the module.
+/// The pool of idle connections to one port of one replica.
 pub(crate) struct Pool {
     pub(crate) address: SocketAddrV4,
     pub(crate) protocol: AppProtocol,
@@ -44,18 +48,19 @@ pub(crate) struct Pool {
 
 #[derive(Default)]
 struct Free {
-    /// With the moment when each became free, the oldest first.
+    /// The connections, each with the time at which it became idle, oldest first.
     connections: VecDeque<(Connection, Instant)>,
-    /// For how long the server was seen to keep an unused one.
+    /// How long the server has been observed to keep an idle connection open.
     borne: Duration,
-    /// After how long it closed one, and when.
+    /// The idle time after which the server closed a connection, and when that happened.
     closed: Option<(Duration, Instant)>,
 }
 
-/// One connection.
+/// A connection to a replica.
 pub(crate) struct Connection {
     sender: Sender,
-    /// When its last answer began. The server may have been done then, however slowly our client took the answer.
+    /// The time at which the last response started. The server's idle timer may have started then,
+    /// however slowly the client read the response.
     pub(crate) answered: Option<Instant>,
 }
 
@@ -79,7 +84,7 @@ impl Pool {
         free.connections.remove(place).map(|(connection, _)| connection)
     }
 
-    /// Takes back a connection whose answer is through.
+    /// Returns a connection to the pool after its response is complete.
     pub(crate) fn keep(&self, connection: Connection) {
         let mut free = self.free.lock();
         if free.connections.len() >= KEPT {
@@ -117,14 +122,15 @@ impl Pool {
     fn drive(self: &Arc<Self>, sender: Sender, driver: impl Future<Output = hyper::Result<()>> + Send + 'static) -> Sender {
         let pool = Arc::downgrade(self);
         tokio::spawn(async move {
-            // Its request hears of an error.
+            // Any error is reported to the request.
             let _ = driver.await;
             pool.upgrade().inspect(|pool| pool.learn());
         });
         sender
     }
 
-    /// A connection has ended. If it was free, the server has said how long it keeps one.
+    /// Handles a closed connection. If it was idle, its idle time reveals the server's keep-alive
+    /// timeout.
     fn learn(&self) {
         let (free, now) = (&mut *self.free.lock(), Instant::now());
         let Some(place) = free.connections.iter().position(|(connection, _)| connection.is_closed()) else { return };

@@ -1,5 +1,5 @@
-//! A router's process: gives up its privileges, does what its daemon calls for, and ends when it is retired and its last client is gone.
-//! With SIGHUP it asks the daemon for a successor.
+//! The router process. It drops its privileges, serves the daemon's control requests, and exits
+//! once it is retired and its last client is gone. On SIGHUP it asks the daemon to replace it.
 
 mod confine;
 
@@ -23,9 +23,9 @@ use crate::limits::Limits;
 use crate::line::{Call, Hello, receive, send};
 use crate::router::Router;
 
-/// The first argument with which the program becomes a router. It is no command for people.
+/// The first argument that makes the binary run as a router. It is not intended for users.
 pub const WORD: &str = "serve-routes";
-/// How long a retired router serves the clients that it has.
+/// How long a retired router keeps serving its existing clients.
 const EVENING: Duration = Duration::from_secs(24 * 3_600);
 
 struct Process {
@@ -35,17 +35,18 @@ struct Process {
     wants_successor: Notify,
 }
 
-/// Is the router until its end. The process must have one thread. `trim` gives the kernel the memory that is free.
+/// Runs the router until it exits. The process must be single-threaded. `trim` returns free memory
+/// to the kernel.
 ///
 /// # Errors
-/// When it was not started by a daemon.
+/// Fails if the process was not started by a daemon.
 pub fn main(trim: fn()) -> io::Result<()> {
     let socket = std::os::unix::net::UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
     socket.local_addr().and_then(|_| socket.set_nonblocking(true))?;
-    // A client's connection may need one to a replica, and some of those are kept.
+    // Each client connection may need an upstream connection, and some of those stay in the pool.
     let connections = Limits::default().connections.min(confine::most_files() / 5 * 2);
     let limits = Limits { connections, per_address: Limits::default().per_address.min(connections / 4 * 3), ..Limits::default() };
-    // Both read files of the host.
+    // Both calls read host files, so they must run before the sandbox is entered.
     let (router, threads) = (Router::new(limits).map_err(io::Error::other)?, std::thread::available_parallelism()?.get());
     confine::confine()?;
     let process =
@@ -73,7 +74,8 @@ impl Process {
         }
     }
 
-    /// What takes long with thousands of routes is done beside the threads that have clients.
+    /// Handles one control request. Work that is slow with thousands of routes runs on a blocking
+    /// thread, so that it does not delay clients.
     async fn obey(self: Arc<Self>, mut line: UnixStream) -> io::Result<()> {
         let ((call, sockets), router) = (receive(&mut line).await?, Arc::clone(&self.router));
         let line = &mut line;

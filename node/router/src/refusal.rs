@@ -1,11 +1,11 @@
-//! What a client is told when nobody else answers.
+//! The error responses that the router generates itself.
 
 use http::header::{self, HeaderValue};
 use http::{Response, StatusCode};
 
 use crate::answer::Answer;
 
-/// Why a request goes no further.
+/// The status code and message of an error response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Refusal {
     status: u16,
@@ -13,31 +13,31 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
-    pub(crate) const STRANGER: Self = Self { status: 401, why: "this needs a name and a password" };
-    pub(crate) const FORBIDDEN: Self = Self { status: 403, why: "this is not open to your address" };
-    pub(crate) const NO_ROUTE: Self = Self { status: 404, why: "no service answers under this name and path" };
-    pub(crate) const SLOW: Self = Self { status: 408, why: "the request's body comes too slowly" };
-    pub(crate) const TOO_LARGE: Self = Self { status: 413, why: "the request's body is larger than this route takes" };
-    pub(crate) const CROWDED: Self = Self { status: 429, why: "too many requests are open" };
-    pub(crate) const NO_ANSWER: Self = Self { status: 502, why: "the service ended the connection without an answer" };
-    pub(crate) const UNREACHED: Self = Self { status: 502, why: "no replica of the service takes connections on this route's port" };
-    pub(crate) const NOBODY: Self = Self { status: 503, why: "no replica of the service takes requests now" };
-    pub(crate) const CLOSED: Self = Self { status: 503, why: "this route needs something that is not there: `cluster why` says what" };
+    pub(crate) const STRANGER: Self = Self { status: 401, why: "authentication required: provide a valid username and password" };
+    pub(crate) const FORBIDDEN: Self = Self { status: 403, why: "access from your IP address is not allowed" };
+    pub(crate) const NO_ROUTE: Self = Self { status: 404, why: "no route matches this host and path" };
+    pub(crate) const SLOW: Self = Self { status: 408, why: "timed out reading the request body" };
+    pub(crate) const TOO_LARGE: Self = Self { status: 413, why: "the request body exceeds this route's size limit" };
+    pub(crate) const CROWDED: Self = Self { status: 429, why: "too many concurrent requests" };
+    pub(crate) const NO_ANSWER: Self = Self { status: 502, why: "the service closed the connection without a response" };
+    pub(crate) const UNREACHED: Self = Self { status: 502, why: "no replica of the service accepts connections on this route's port" };
+    pub(crate) const NOBODY: Self = Self { status: 503, why: "no replica of the service is available" };
+    pub(crate) const CLOSED: Self = Self { status: 503, why: "this route depends on a middleware or service that is unavailable; run `cluster why` for details" };
     pub(crate) const UNCERTIFIED: Self =
-        Self { status: 503, why: "this name has no certificate yet: `cluster why` says what it waits for" };
-    pub(crate) const LATE: Self = Self { status: 504, why: "the service did not answer in time" };
-    pub(crate) const CIRCLE: Self = Self { status: 508, why: "this name leads back to where the request comes from" };
+        Self { status: 503, why: "this host name has no certificate yet; run `cluster why` for details" };
+    pub(crate) const LATE: Self = Self { status: 504, why: "timed out waiting for a response from the service" };
+    pub(crate) const CIRCLE: Self = Self { status: 508, why: "routing loop detected: the request has passed through the cluster's routers too many times" };
 
-    /// It can be read in two ways, or in none.
+    /// Returns a 400 error for a malformed or ambiguous request.
     pub(crate) fn unclear(why: &'static str) -> Self {
         Self { status: 400, why }
     }
 
-    /// The whole answer.
+    /// Builds the HTTP response.
     pub(crate) fn response(self) -> Response<Answer> {
         let mut response = Answer::text(StatusCode::from_u16(self.status).unwrap_or_default(), format!("{}\n", self.why));
         let (name, value) = match self.status {
-            // Nobody knows where the next request would begin.
+            // The connection must be closed because the start of the next request is unknown.
             400 | 408 | 413 => (header::CONNECTION, "close"),
             401 => (header::WWW_AUTHENTICATE, "Basic realm=\"restricted\", charset=\"UTF-8\""),
             503 => (header::RETRY_AFTER, "5"),

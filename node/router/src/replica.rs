@@ -1,4 +1,5 @@
-//! One container that answers requests: how many it has, how it has done lately, and how it leaves.
+//! The router's state for one upstream container: its requests in flight, its recent latency and
+//! failures, and its draining.
 
 use std::io::ErrorKind;
 use std::net::SocketAddrV4;
@@ -16,25 +17,28 @@ use tokio::time::{sleep, sleep_until};
 use crate::balance::{Load, faded, learn};
 use crate::pool::{self, Cords, Pool};
 
-/// It is left alone after so many failures in a row: at first for so long, and at last.
+/// A replica is ejected after this many consecutive failures. The next two constants are the
+/// initial and the maximum ejection time.
 const FAILURES: u32 = 5;
 const OUT: Duration = Duration::from_secs(5);
 const LONGEST_OUT: Duration = Duration::from_secs(60);
-/// Between two looks whether one that has left is still there, and how many in a row may go unanswered.
+/// The interval between liveness probes of a draining replica, and the number of consecutive
+/// failures after which its connections are aborted.
 const LOOK: Duration = Duration::from_millis(500);
 const UNANSWERED: u32 = 2;
 
-/// See the module.
+/// A container that serves requests for a service.
 pub(crate) struct Replica {
     pub(crate) view: EndpointView,
-    /// What a cookie names it by: the same on every host, and without its address.
+    /// The replica's ID in sticky cookies. It is the same on every host and does not reveal the
+    /// address.
     pub(crate) mark: String,
     cords: Arc<Cords>,
     revision: AtomicU64,
     since: Instant,
     open: AtomicUsize,
     is_gone: AtomicBool,
-    /// When it left the view, and how long it may go on from there.
+    /// The time at which the replica left the view, and its drain timeout.
     notice: watch::Sender<Option<(Instant, Duration)>>,
     record: Mutex<Record>,
     pools: Mutex<Vec<Arc<Pool>>>,
@@ -42,15 +46,15 @@ pub(crate) struct Replica {
 
 #[derive(Default)]
 struct Record {
-    /// Until its answers began, and when that was learned.
+    /// The estimated time to first byte, and when it was last updated.
     time: Option<(Duration, Instant)>,
     failures: u32,
     failing_since: Option<Instant>,
-    /// Until when it is left alone, and for how long that was.
+    /// The end and the length of the last ejection.
     out: Option<(Instant, Duration)>,
 }
 
-/// A request that a replica has not answered whole.
+/// A guard that counts a request as in flight at a replica.
 pub(crate) struct Open(pub(crate) Arc<Replica>);
 
 impl Replica {
@@ -74,7 +78,8 @@ impl Replica {
         self.is_gone.load(Ordering::SeqCst)
     }
 
-    /// Counts a request as open. Nothing when it has just left: the managers may have been told already that nobody asks it.
+    /// Counts a request as in flight. Returns `None` if the replica has just left the view, because
+    /// it may already have been reported to the managers as drained.
     pub(crate) fn begin(self: &Arc<Self>) -> Option<Open> {
         self.open.fetch_add(1, Ordering::SeqCst);
         Some(Open(Arc::clone(self))).filter(|_| !self.is_gone())
@@ -91,7 +96,7 @@ impl Replica {
         }
     }
 
-    /// A try at it took so long.
+    /// Records the latency of an attempt.
     pub(crate) fn took(&self, took: Duration, now: Instant) {
         let mut record = self.record.lock();
         record.time = Some((learn(record.time(now), took), now));
@@ -102,7 +107,7 @@ impl Replica {
         *record = Record { time: record.time, ..Record::default() };
     }
 
-    /// Whether it should be left alone now.
+    /// Records a failure and returns whether the replica should be ejected.
     pub(crate) fn failed(&self, now: Instant) -> bool {
         let mut record = self.record.lock();
         record.failing_since.get_or_insert(now);
@@ -116,7 +121,7 @@ impl Replica {
         record.out = Some((now + time, time));
     }
 
-    /// For how long it has answered nothing.
+    /// Returns how long the replica has been failing without a success.
     pub(crate) fn failing(&self) -> Duration {
         self.record.lock().failing_since.map_or(Duration::ZERO, |since| since.elapsed())
     }
@@ -130,12 +135,12 @@ impl Replica {
         })
     }
 
-    /// Closes connections that are unused for so long.
+    /// Closes connections that have been idle for at least `unused`.
     pub(crate) fn sweep(&self, unused: Duration) {
         self.pools.lock().iter().for_each(|pool| pool.sweep(unused));
     }
 
-    /// It gets nothing new, and may go on for so long.
+    /// Starts draining. The replica gets no new requests, and its streams may continue for `limit`.
     pub(crate) fn dismiss(self: &Arc<Self>, limit: Duration) {
         self.is_gone.store(true, Ordering::SeqCst);
         self.notice.send_replace(Some((Instant::now(), limit)));
@@ -143,7 +148,8 @@ impl Replica {
         tokio::spawn(Arc::clone(self).look_after());
     }
 
-    /// It is in the view, still or again. Whether it can go on.
+    /// Keeps or restores a replica that is in the view. Returns false if it cannot be reused
+    /// because its connections were aborted.
     pub(crate) fn recall(&self, view: &EndpointView) -> bool {
         let mut goes_on = true;
         self.notice.send_if_modified(|notice| {
@@ -155,7 +161,8 @@ impl Replica {
         goes_on
     }
 
-    /// A host that loses its power closes no connection. Its requests would wait until their time is over.
+    /// Probes a draining replica and aborts its connections if it is unreachable. A host that loses
+    /// power closes no connections, so its requests would otherwise wait until they time out.
     async fn look_after(self: Arc<Self>) {
         let mut unanswered = 0;
         while unanswered < UNANSWERED {
@@ -165,12 +172,13 @@ impl Replica {
             let silences = [ErrorKind::TimedOut, ErrorKind::HostUnreachable, ErrorKind::NetworkUnreachable];
             unanswered = if pool::dial(address).await.is_err_and(|error| silences.contains(&error.kind())) { unanswered + 1 } else { 0 };
         }
-        // While the notice is borrowed, nobody calls it back.
+        // Borrowing the notice prevents a concurrent `cancel_drain`.
         self.notice.borrow().inspect(|_| self.cords.cut());
     }
 
-    /// Waits until a stream that never ends by itself should end, and says how long that may take. The moments lie within the last tenth of the drain,
-    /// so that clients do not all come back at once.
+    /// Waits until an endless stream must be closed because the replica is draining, and returns
+    /// the grace period for closing it. The deadline is chosen at random near the end of the drain
+    /// timeout, so that clients do not all reconnect at once.
     pub(crate) fn closing_time(&self) -> impl Future<Output = Duration> + use<> {
         let (mut notice, share) = (self.notice.subscribe(), rand::random_range(0.88..0.96));
         async move {

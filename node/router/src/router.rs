@@ -1,4 +1,5 @@
-//! What all connections of a router share: the table of the newest view, the certificates, and the replicas that have left it and still answer.
+//! The state shared by all connections of a router: the routing table of the latest view, the
+//! certificates, and the replicas that are draining.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -19,20 +20,21 @@ use crate::replica::Replica;
 use crate::table::Table;
 use crate::tls::Certificates;
 
-/// How long streams go on at the last replica of a service: the next one may start only after its end, and requests wait for that.
+/// The drain timeout for streams at a service's last replica. It is short because the next replica
+/// may start only after this one stops, and requests wait for that.
 const HURRY: Duration = Duration::from_secs(1);
-/// Between two looks for connections that nobody needs.
+/// The interval at which idle upstream connections are closed.
 const SWEEP: Duration = Duration::from_secs(30);
 
-/// See the module.
+/// The state shared by all connections of a router.
 pub(crate) struct Router {
     pub(crate) limits: Limits,
     pub(crate) table: ArcSwap<Table>,
-    /// Told when there is another table.
+    /// Notified when the table is replaced.
     pub(crate) changes: Notify,
     pub(crate) certificates: Certificates,
     pub(crate) crowd: Arc<Crowd>,
-    /// Another router has the ports, or none is needed.
+    /// Cancelled when another router has taken over the ports or no router is needed.
     pub(crate) retired: CancellationToken,
     known: Mutex<Known>,
 }
@@ -49,7 +51,8 @@ impl Router {
         Ok(Arc::new(Self { limits, table, changes, certificates: Certificates::new()?, crowd, retired, known }))
     }
 
-    /// Goes by another view from now on. Says who gets no new requests and has not answered all old ones.
+    /// Applies a view update. Returns the addresses of draining replicas, which get no new requests
+    /// but still have some in flight.
     pub(crate) fn apply(&self, news: &Delivery<ViewItem>) -> BTreeSet<Ipv4Addr> {
         let Known { view, leaving } = &mut *self.known.lock();
         if !news.is_empty() {
@@ -79,7 +82,8 @@ impl Router {
         table.services.values().find(|it| it.view.name == wanted.service).map(|service| service.book.page(wanted, from)).unwrap_or_default()
     }
 
-    /// Closes connections to replicas that are unused for long, and gives back the memory of a rush. It never returns.
+    /// Periodically closes idle upstream connections and releases the memory left over from load
+    /// spikes. It never returns.
     pub(crate) async fn sweep(&self, trim: fn()) {
         loop {
             tokio::time::sleep(SWEEP).await;
@@ -88,19 +92,19 @@ impl Router {
         }
     }
 
-    /// Waits until it has no client, or nothing left for those that it has.
+    /// Waits until the router has no clients, or has no services and no draining replicas left.
     pub(crate) async fn deserted(&self) {
         let mut is_done = false;
         while !is_done {
             is_done = self.table.load().services.is_empty() && self.apply(&Delivery::default()).is_empty();
-            // The last answers are still on their way out.
+            // The last responses may still be in transit.
             tokio::time::sleep(HURRY).await;
             is_done |= self.crowd.is_empty();
         }
     }
 }
 
-/// Takes away the replicas that only the old table has.
+/// Starts draining the replicas that are only in the old table, and returns them.
 fn dismiss(old: &Table, new: &Table) -> Vec<Arc<Replica>> {
     let mut gone = Vec::new();
     for (id, was) in &old.services {

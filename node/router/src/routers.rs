@@ -1,7 +1,9 @@
-//! The daemon's side: keeps one router at the ports while there are routes, and tells all that still have clients what the view is.
+//! The daemon's handle to its router processes. It keeps one router listening on the ports while
+//! routes exist, and sends the view to every router that still has clients.
 //!
-//! The listening sockets are made once and pass from process to process, so no connection is refused in between: a new daemon takes them from the
-//! router that it finds, and gives them to the one that it starts.
+//! The listening sockets are created once and passed from process to process, so no connection is
+//! refused during a handover. A new daemon takes them from the running router and passes them to
+//! the router that it starts.
 
 mod crew;
 mod member;
@@ -21,15 +23,16 @@ use self::crew::Crew;
 use self::member::call;
 use crate::line::{Bundle, Call, Logged, Page, Wanted};
 
-/// Between two questions who still answers, or what requests there were.
+/// The interval at which draining replicas and the access log are polled.
 const OFTEN: Duration = Duration::from_millis(50);
-/// Before what failed is tried again.
+/// The delay before retrying after a failure.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// See the module. Routers go on when it is dropped.
+/// The router processes of this host. They keep running when this is dropped.
 pub struct Routers {
     crew: Mutex<Crew>,
-    /// None until the managers have said: a router that was found goes on with its own.
+    /// The certificates, or `None` until the managers have sent them. Until then, an adopted router
+    /// keeps its own.
     certificates: watch::Sender<Option<Arc<Items<Bundle>>>>,
     wake: Arc<Notify>,
     answering: watch::Sender<BTreeSet<Ipv4Addr>>,
@@ -37,14 +40,16 @@ pub struct Routers {
 }
 
 impl Routers {
-    /// Finds those whose sockets are in a folder. Nothing changes for them before a view is applied.
+    /// Discovers the running routers whose control sockets are in a directory. They are left
+    /// unchanged until a view is applied.
     pub async fn find(folder: PathBuf) -> Self {
         let wake = Arc::default();
         let crew = Mutex::new(Crew::find(folder, Arc::clone(&wake)).await);
         Self { crew, certificates: Default::default(), wake, answering: Default::default(), trouble: Default::default() }
     }
 
-    /// Replaces a router that ends, follows drains and tries ports again. It never returns.
+    /// Replaces a router that exits, polls draining replicas and retries ports that could not be
+    /// opened. It never returns.
     pub async fn keep(&self) {
         loop {
             let pause = if self.answering.borrow().is_empty() { self.trouble.borrow().as_ref().map(|_| RETRY) } else { Some(OFTEN) };
@@ -53,12 +58,14 @@ impl Routers {
         }
     }
 
-    /// Has all go by the newest view, which is asked for when it is this call's turn. Afterwards [`answering`](Self::answering) has whom it took away.
+    /// Applies the latest view to all routers. `newest` is called once this call holds the lock.
+    /// Afterwards, [`draining`](Self::draining) includes the busy replicas that the view removed.
     pub async fn apply(&self, newest: impl FnOnce() -> Arc<ViewItems>) {
         self.show(newest, true).await;
     }
 
-    /// The same with a view that the managers have not just sent. It may come from a disk that was full, and be older than a running router's.
+    /// Applies a view that did not just come from the managers. It may have been loaded from a disk
+    /// that was full, and may be older than a running router's view.
     pub async fn suggest(&self, newest: impl FnOnce() -> Arc<ViewItems>) {
         self.show(newest, false).await;
     }
@@ -71,7 +78,7 @@ impl Routers {
         self.wake.notify_one();
     }
 
-    /// Takes certificates in. They stay in memory.
+    /// Updates the certificates. They are kept only in memory.
     pub fn certify(&self, delivery: &Delivery<NodeValue>) {
         let key = |key: &ValueKey| (key.object, key.number);
         let bundle =
@@ -85,25 +92,29 @@ impl Routers {
         self.wake.notify_one();
     }
 
-    /// The containers that get no new requests and have not answered all old ones.
+    /// Returns a receiver for the addresses of draining containers, which get no new requests but
+    /// still have some in flight.
     #[must_use]
     pub fn answering(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>> {
         self.answering.subscribe()
     }
 
-    /// Why this host does not answer for routes; none while it does, or has none.
+    /// Returns a receiver for the reason why this host cannot serve its routes. It holds `None` if
+    /// the host serves them or has none.
     #[must_use]
     pub fn trouble(&self) -> watch::Receiver<Option<String>> {
         self.trouble.subscribe()
     }
 
-    /// What the router at the ports has counted for the services with these names, or for all.
+    /// Returns the active router's traffic counters for the named services, or for all services if
+    /// the list is empty.
     pub async fn traffic(&self, services: Vec<String>) -> Vec<RouteTraffic> {
         let Some(socket) = self.crew.lock().await.sockets().pop() else { return Vec::new() };
         call(&socket, &Call::Traffic(services), &[]).await.map(|(traffic, _)| traffic).unwrap_or_default()
     }
 
-    /// The last requests of a service; for who follows, also those to come.
+    /// Returns the access log of a service. If `follows` is set, the stream continues with new
+    /// requests.
     pub fn requests(self: Arc<Self>, wanted: Wanted, follows: bool) -> impl Stream<Item = Logged> {
         let turn = |(routers, wanted, mut places): (Arc<Self>, Wanted, BTreeMap<PathBuf, u64>)| async move {
             tokio::time::sleep(OFTEN).await;

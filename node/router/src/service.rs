@@ -1,4 +1,5 @@
-//! A service as a router has it, and which of its replicas gets a request: the one that a cookie names, else one of the client's side of a canary.
+//! The router's state for one service, and the selection of a replica for a request. A sticky
+//! cookie takes precedence, followed by the client's side of a canary split.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -13,24 +14,24 @@ use crate::book::Book;
 use crate::replica::Replica;
 use crate::table::Way;
 
-/// See the module.
+/// A service with its routes, replicas and statistics.
 pub(crate) struct Service {
     pub(crate) view: ServiceView,
     pub(crate) routes: RoutesView,
     pub(crate) ways: Vec<Arc<Way>>,
-    /// By their revisions.
+    /// The replicas, sorted by revision.
     pub(crate) replicas: Vec<Arc<Replica>>,
     pub(crate) book: Arc<Book>,
 }
 
-/// What is known of a request before a replica is chosen.
+/// The properties of a request that affect the choice of a replica.
 #[derive(Default)]
 pub(crate) struct Wish<'a> {
-    /// The mark of the replica that its client was at.
+    /// The replica ID from the client's sticky cookie.
     pub(crate) sticky: Option<&'a str>,
-    /// Its client's number below 1,000: the lowest get the canaries.
+    /// The client's canary bucket, below 1,000. The lowest buckets go to the canaries.
     pub(crate) lot: Option<u32>,
-    /// Who has failed it.
+    /// The replicas that have already failed this request.
     pub(crate) tried: Vec<Ipv4Addr>,
 }
 
@@ -42,7 +43,7 @@ impl Service {
             let same = known.get(&(endpoint.address, &endpoint.hostname)).filter(|known| known.recall(endpoint));
             same.map_or_else(|| Arc::new(Replica::new(view.id, endpoint.clone())), |same| Arc::clone(same))
         };
-        // Its containers are reached in its first network.
+        // A service's containers are reached through its first network.
         let mut replicas: Vec<_> = view.networks.iter().take(1).flat_map(|network| &network.endpoints).map(replica).collect();
         replicas.sort_by_key(|replica| replica.revision());
         let book = old.map(|old| Arc::clone(&old.book)).unwrap_or_default();
@@ -50,7 +51,7 @@ impl Service {
         Self { view: view.clone(), routes: view.routes.clone().unwrap_or_default(), ways, replicas, book }
     }
 
-    /// None when all were tried.
+    /// Chooses a replica, or returns `None` if all have been tried.
     pub(crate) fn choose(&self, wish: &Wish<'_>, here: Option<NodeId>, now: Instant) -> Option<&Arc<Replica>> {
         let load = |replica: &Arc<Replica>| (!wish.tried.contains(&replica.view.address)).then(|| replica.load(here, now));
         let sticky = wish.sticky.and_then(|mark| self.replicas.iter().find(|replica| replica.mark == mark));
@@ -65,7 +66,8 @@ impl Service {
             .or_else(|| among(&self.replicas))
     }
 
-    /// Takes note of a failure. No more than a third are left alone, or one of two: the others must bear their load.
+    /// Records a failure and ejects the replica if needed. At most a third of the replicas, or one
+    /// of two, are ejected, because the others must take their load.
     pub(crate) fn blame(&self, replica: &Replica, now: Instant) {
         let most = if self.replicas.len() == 2 { 1 } else { self.replicas.len() / 3 };
         if replica.failed(now) && self.ejected(now).count() < most {

@@ -1,4 +1,5 @@
-//! A middleware, ready to be carried out: what it does to a request before a replica has it, and to the answer after.
+//! Compiled middleware, which processes a request before it is forwarded and the response
+//! afterwards.
 
 mod packer;
 mod users;
@@ -17,7 +18,7 @@ use crate::head::{self, Head, value};
 use crate::refusal::Refusal;
 use crate::visit::Visit;
 
-/// See [`Middleware`].
+/// The compiled form of a [`Middleware`].
 pub(crate) enum Step {
     ToHttps {
         is_permanent: bool,
@@ -41,7 +42,8 @@ pub(crate) enum Step {
     MaxBody(u64),
     Compress,
     ErrorPage(Target, Vec<(u16, u16)>),
-    /// What should stand here is not known, and may have been a guard.
+    /// A middleware that could not be resolved. It rejects all requests, because it may have been
+    /// an access check.
     Closed,
 }
 
@@ -68,7 +70,7 @@ impl Step {
         })
     }
 
-    /// Gives the answer when the request is to go no further.
+    /// Processes a request. Returns a response if the request must not be forwarded.
     pub(crate) async fn before(&self, visit: &mut Visit<'_>) -> Result<Option<Response<Answer>>, Refusal> {
         let (path, head) = (visit.head.parts.uri.clone(), &mut visit.head);
         let path = path.path();
@@ -84,7 +86,8 @@ impl Step {
             }
             Self::Rewrite(pattern, to) => head.set_path(&pattern.replace_all(path, to))?,
             Self::Strip(fronts) => {
-                // Cut within a segment, `/apiadmin` would go round a route for `/api/admin`.
+                // Only whole segments are stripped. Otherwise `/apiadmin` would bypass a route for
+                // `/api/admin`.
                 let is_whole = |(front, rest): &(&String, &str)| front.ends_with('/') || rest.is_empty() || rest.starts_with('/');
                 if let Some((front, rest)) = fronts.iter().filter_map(|front| Some((front, path.strip_prefix(front)?))).find(is_whole) {
                     head.set_path(rest)?;
@@ -121,7 +124,8 @@ impl Step {
     }
 }
 
-/// A client that sent a body is told to send it again.
+/// Builds a redirect. Unsafe methods get 307 or 308, so that the client repeats the method and
+/// body.
 pub(crate) fn redirect(head: &Head, to: &str, is_permanent: bool) -> Response<Answer> {
     let mut response = Response::default();
     *response.status_mut() = match (is_permanent, head.parts.method.is_safe()) {
@@ -141,7 +145,8 @@ fn set(headers: &mut HeaderMap, name: &HeaderName, text: &HeaderValue) {
     }
 }
 
-/// Asks who may enter. What the client itself has said under these names never counts.
+/// Asks the authentication service whether to allow the request. The headers in `names` are taken
+/// from its response, and any that the client sent are removed.
 async fn vouch(visit: &mut Visit<'_>, target: &Target, names: &[HeaderName]) -> Result<Option<Response<Answer>>, Refusal> {
     let said = visit.ask(target, &target.path).await?;
     if !said.status().is_success() {
@@ -151,12 +156,13 @@ async fn vouch(visit: &mut Visit<'_>, target: &Target, names: &[HeaderName]) -> 
         head::remove(&mut visit.head.parts.headers, name);
         visit.head.parts.headers.extend(said.headers().get_all(name).iter().map(|text| (name.clone(), text.clone())));
     }
-    // A connection is used again only when its answer was read.
+    // The connection can be reused only after the response body has been read.
     tokio::spawn(tokio::time::timeout(std::time::Duration::from_secs(1), Limited::new(said.into_body(), 64 << 10).collect()));
     Ok(None)
 }
 
-/// The status stays, and what it asks of the client, such as a password.
+/// Replaces the body of a response with an error page. The status and other headers, such as
+/// `WWW-Authenticate`, are kept.
 fn replace_body(response: &mut Response<Answer>, page: Response<Answer>) {
     for name in [header::CONTENT_TYPE, header::CONTENT_LENGTH, header::CONTENT_ENCODING, header::ETAG] {
         set(response.headers_mut(), &name, page.headers().get(&name).unwrap_or(&value("")));

@@ -1,7 +1,9 @@
-//! Which route a request belongs to. Made of each view, with all that did not change taken from the table before.
+//! The routing table, which matches requests to routes. It is rebuilt for each view and reuses the
+//! unchanged parts of the previous table.
 //!
-//! A host that is named wins over a wildcard, that over `*`, and then the longer path. A priority that is given may overturn that: beside it a
-//! route without one counts as long as its rule would be in Traefik's words.
+//! An exact host takes precedence over a wildcard, a wildcard over `*`, and then the longer path
+//! wins. An explicit priority can override this. For that comparison, a route without one has the
+//! length of its equivalent Traefik rule as its priority.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -16,15 +18,16 @@ use crate::replica::Replica;
 use crate::service::Service;
 use crate::step::Step;
 
-/// See the module.
+/// The routes and services of one view.
 #[derive(Default)]
 pub(crate) struct Table {
     pub(crate) node: Option<NodeId>,
     pub(crate) all: RoutingView,
     pub(crate) services: BTreeMap<ServiceId, Arc<Service>>,
-    /// By host, the strongest first. A wildcard is without its star, so `*` is the empty text.
+    /// The routes by host, highest rank first. Wildcards are stored without the star, so `*` is the
+    /// empty string.
     hosts: HashMap<String, Vec<Entry>>,
-    /// By their names and aliases.
+    /// The services by name and alias.
     named: HashMap<String, Vec<Arc<Service>>>,
 }
 
@@ -35,7 +38,7 @@ pub(crate) struct Entry {
     pub(crate) way: Arc<Way>,
 }
 
-/// A route, ready to be carried out.
+/// A route with its rule and middleware compiled.
 pub(crate) struct Way {
     pub(crate) route: Route,
     pub(crate) name: Arc<str>,
@@ -45,7 +48,8 @@ pub(crate) struct Way {
 }
 
 impl Table {
-    /// A replica that comes back while it is `leaving` goes on as it was.
+    /// Builds the table of a view. A draining replica in `leaving` that returns to the view keeps
+    /// its state.
     pub(crate) fn of(view: &ViewItems, old: &Self, leaving: &[Arc<Replica>]) -> Self {
         let mut table = Self::default();
         if let Some(ViewItem::Routing(all)) = view.get(&ViewKey::Routing).map(|item| &**item) {
@@ -68,7 +72,8 @@ impl Table {
                 ViewItem::Peer(_) | ViewItem::Network(_) | ViewItem::Routing(_) => {}
             }
         }
-        // Two services may have come by one route: on every host the same one has it.
+        // If two services have the same route, sorting by name makes every host choose the same
+        // one.
         table.hosts.values_mut().for_each(|entries| entries.sort_by_cached_key(|it| (Reverse(it.way.rank), it.service.view.name.clone())));
         table.services.values().for_each(|service| service.book.share(table.services.len()));
         table
@@ -85,13 +90,14 @@ impl Table {
         self.services.insert(service.view.id, service);
     }
 
-    /// Whose a request of the world is.
+    /// Finds the route for an external request.
     pub(crate) fn find(&self, scheme: Scheme, head: &Head) -> Option<&Entry> {
         let takes = |way: &Way| !way.route.is_internal && way.rule.as_ref().is_none_or(|rule| holds(rule, head));
         self.best(scheme, &head.host, head.parts.uri.path(), takes)
     }
 
-    /// Whom a route of `asker` means. Two stacks may use one alias: it counts in the asker's network, or where only one service has it.
+    /// Resolves a middleware target in a route of `asker`. Two stacks may use the same alias, so an
+    /// alias resolves only within the asker's network or if it is unique.
     pub(crate) fn target(&self, asker: &Service, target: &Target) -> Option<Entry> {
         let named = self.named.get(&target.host).map_or(&[][..], Vec::as_slice);
         let network = |service: &Service| service.view.networks.first().map(|first| first.network);
@@ -101,7 +107,8 @@ impl Table {
                 let way = service.ways.iter().min_by_key(|way| Some(way.route.port) != target.port)?;
                 Some(Entry { service: Arc::clone(service), way: Arc::clone(way) })
             }
-            // A wildcard's service is not asked who may enter because the one that should be is away.
+            // Only an exact host matches, so that a wildcard route's service never receives
+            // authentication requests while the intended service is missing.
             None => self.best(target.scheme, &target.host, target.path.split('?').next()?, |way| way.route.host == target.host).cloned(),
         }
     }
@@ -115,7 +122,8 @@ impl Table {
 }
 
 impl Way {
-    /// What the managers have let through can be compiled. Were it otherwise, the route would take its requests and refuse them.
+    /// Compiles a route. The managers have validated it, so this should not fail. If it does, the
+    /// route still matches its requests and rejects them.
     fn of(route: &Route, routing: &Routing) -> Self {
         let rule = route.rule.as_ref().map(|rule| rule.parse::<Rule>().ok()?.compile(&Regex::new).ok());
         let steps: Option<Vec<Step>> = routing.expand(&route.chain).map(Step::of).collect();
@@ -127,7 +135,7 @@ impl Way {
     }
 }
 
-/// By whole segments.
+/// Returns whether `above` is a prefix of `path` in whole segments.
 fn is_below(above: &str, path: &str) -> bool {
     path.strip_prefix(above.trim_end_matches('/')).is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', ';']))
 }

@@ -1,4 +1,6 @@
-//! Which certificate a client is shown. For a name without one the handshake is refused: one that nobody believes would teach people to click on.
+//! TLS termination and certificate selection. The handshake fails for a host name without a
+//! certificate, because an untrusted default certificate would teach users to ignore browser
+//! warnings.
 
 mod replica;
 
@@ -28,12 +30,12 @@ pub(crate) use self::replica::connect;
 use crate::line::Bundle;
 use crate::router::Router;
 
-/// What an authority speaks when it looks (RFC 8737).
+/// The ALPN protocol of the ACME TLS-ALPN-01 challenge (RFC 8737).
 const ACME: &[u8] = b"acme-tls/1";
-/// The alert `unrecognized_name`, which rustls cannot be made to send.
+/// The encoded `unrecognized_name` alert, which rustls has no API to send.
 const UNKNOWN_NAME: [u8; 7] = [21, 3, 3, 0, 2, 2, 112];
 
-/// See the module.
+/// The certificates that a router serves, indexed by host name.
 pub(crate) struct Certificates {
     usual: ServerConfig,
     all: Mutex<BTreeMap<(NamedId, u64), Arc<Served>>>,
@@ -43,7 +45,7 @@ pub(crate) struct Certificates {
 struct Served {
     config: Arc<ServerConfig>,
     names: Vec<String>,
-    /// When it came, and when it ends.
+    /// The times at which the cluster obtained the certificate and at which it expires.
     since: u64,
     until: x509_parser::time::ASN1Time,
 }
@@ -57,7 +59,8 @@ impl Certificates {
         Ok(Self { usual, all: Mutex::default(), by_name: ArcSwap::default() })
     }
 
-    /// The managers have read each as we do.
+    /// Applies a certificate update. Unparsable certificates are skipped, but the managers have
+    /// already validated each in the same way.
     pub(crate) fn apply(&self, news: &Delivery<Bundle>) {
         let mut all = self.all.lock();
         all.retain(|key, _| !news.full && !news.remove.contains(key));
@@ -68,7 +71,8 @@ impl Certificates {
             .store(Arc::new(oldest_first.into_iter().flat_map(|it| it.names.iter().map(|name| (name.clone(), Arc::clone(it)))).collect()));
     }
 
-    /// Of a name's own and a wildcard, one that has not ended; else the one that came last.
+    /// Returns the TLS configuration for a host. Between an exact and a wildcard certificate, it
+    /// prefers an unexpired one, and then the newer one.
     pub(crate) fn find(&self, host: &str) -> Option<Arc<ServerConfig>> {
         let (by_name, now) = (self.by_name.load(), x509_parser::time::ASN1Time::now());
         let both = [by_name.get(host), wildcard_of(host).and_then(|wildcard| by_name.get(&wildcard))];
@@ -87,7 +91,8 @@ impl Certificates {
         Some(Served { config, names: names.collect(), since: bundle.key.1, until: leaf.validity().not_after })
     }
 
-    /// A certificate that has nothing but the answer to a challenge.
+    /// Creates a configuration with a self-signed certificate that holds only the response to a
+    /// TLS-ALPN-01 challenge.
     fn proof(&self, host: &str, answer: &str) -> Option<Arc<ServerConfig>> {
         let (mut params, key) =
             (rcgen::CertificateParams::new([host.to_owned()]).ok()?, rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).ok()?);
@@ -104,7 +109,8 @@ impl Certificates {
     }
 }
 
-/// The handshake; none when no request is to follow. A client that names no host means the address that it called.
+/// Performs the TLS handshake. Returns `None` if no request will follow. Without SNI, the
+/// certificate is selected by the IP address that the client connected to.
 pub(crate) async fn accept(router: &Router, stream: TcpStream) -> io::Result<Option<TlsStream<TcpStream>>> {
     let mut start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
     let is_authority = start.client_hello().alpn().is_some_and(|offered| offered.eq([ACME]));

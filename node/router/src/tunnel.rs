@@ -1,7 +1,9 @@
-//! A connection that is no HTTP any more: bytes go both ways until either side ends. It counts as an open request.
+//! Tunnels an upgraded connection by copying bytes in both directions until either side closes. A
+//! tunnel counts as a request in flight.
 //!
-//! When its replica is to stop, a WebSocket is told "service restart" between two messages, and if possible when nothing is unanswered. All that the
-//! client still sends reaches the replica.
+//! When the replica is draining, a WebSocket is closed with "service restart" between two messages,
+//! if possible while the client is not waiting for a reply. Everything that the client still sends
+//! reaches the replica.
 
 use std::io;
 use std::pin::pin;
@@ -17,12 +19,12 @@ use tokio_util::io::InspectReader;
 use crate::book::Note;
 use crate::replica::Open;
 
-/// A frame that closes with the code 1012.
+/// A WebSocket close frame with code 1012 (service restart).
 const RESTART: [u8; 4] = [0x88, 2, 0x03, 0xf4];
-/// How long one side may go on when the other has ended.
+/// How long one direction may continue after the other has closed.
 const LINGER: Duration = Duration::from_secs(30);
 
-/// Joins client and replica as soon as both have changed over.
+/// Connects the client and the replica once both connections are upgraded.
 pub(crate) async fn join([client, replica]: [OnUpgrade; 2], is_websocket: bool, open: Open, mut note: Note) {
     let Ok((client, replica)) = tokio::try_join!(client, replica) else { return };
     let [(from_client, mut to_client), (from_replica, mut to_replica)] = [client, replica].map(|side| split(TokioIo::new(side)));
@@ -40,14 +42,15 @@ pub(crate) async fn join([client, replica]: [OnUpgrade; 2], is_websocket: bool, 
         }
         to_client.shutdown().await
     });
-    // However it ends, there is nobody left to tell.
+    // The results are ignored because no peer is left to report an error to.
     tokio::select! {
         ended = &mut up => if ended.is_ok() { drop(timeout(LINGER, down).await) },
         ended = &mut down => if ended.is_ok() { drop(timeout(LINGER, up).await) },
     }
 }
 
-/// Passes on what a replica says until it ends, or is to stop.
+/// Forwards the replica's WebSocket frames until it closes the connection or its drain deadline
+/// arrives.
 async fn messages(from: impl AsyncRead + Unpin, to: &mut (impl AsyncWrite + Unpin), open: &Open, is_asked: &AtomicBool) -> io::Result<()> {
     let (mut from, mut frames, mut closing_time) = (BufReader::new(from), Frames::default(), pin!(open.0.closing_time()));
     let mut latest: Option<Instant> = None;
@@ -73,11 +76,11 @@ async fn messages(from: impl AsyncRead + Unpin, to: &mut (impl AsyncWrite + Unpi
     timeout(LINGER, copy(&mut from, &mut sink())).await?.map(drop)
 }
 
-/// Where a server's side of a WebSocket is (RFC 6455, 5.2).
+/// Tracks the frame boundaries in the server's side of a WebSocket (RFC 6455, 5.2).
 #[derive(Default)]
 struct Frames {
     head: Vec<u8>,
-    /// Bytes that are left of a frame.
+    /// The number of payload bytes left in the current frame.
     left: usize,
     is_in_message: bool,
 }
@@ -87,7 +90,8 @@ impl Frames {
         self.head.is_empty() && self.left == 0 && !self.is_in_message
     }
 
-    /// Says how many of the bytes it has followed: all, unless it `stops` at the end of a message.
+    /// Advances over `bytes` and returns how many were consumed. That is all of them, unless
+    /// `stops` is set and a message ends.
     fn follow(&mut self, bytes: &[u8], stops: bool) -> usize {
         let mut done = 0;
         while done < bytes.len() && !(stops && done > 0 && self.is_between()) {
@@ -109,7 +113,7 @@ impl Frames {
             _ => return,
         };
         self.left = length.iter().fold(0, |length, byte| length << 8 | usize::from(*byte));
-        // A ping may come in the middle of a message.
+        // A control frame such as a ping may arrive in the middle of a message.
         let (is_last, is_control) = (self.head[0] & 0x80 != 0, self.head[0] & 0x08 != 0);
         self.is_in_message = if is_control { self.is_in_message } else { !is_last };
         self.head.clear();

@@ -1,5 +1,6 @@
-//! The body of a request on its way to a replica: read as fast as that takes it, and not before a connection stands. Its beginning is kept for
-//! another try. A client that sends too slowly, or too much, is cut off.
+//! Streams a request body to a replica. The body is read only after a connection is established and
+//! only as fast as the replica accepts it. Its start is buffered for retries. A client that sends
+//! too slowly or too much is rejected.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,19 +19,19 @@ use crate::inflow;
 use crate::limits::Limits;
 use crate::refusal::Refusal;
 
-/// Bytes and pieces that are kept for another try.
+/// The maximum number of bytes and of chunks that are buffered for a retry.
 const KEPT: u64 = 64 << 10;
 const PIECES: usize = 64;
 
-/// See the module. Most requests have none.
+/// The body of a request. It holds `None` if there is no body, as in most requests.
 #[derive(Default)]
 pub(crate) struct Upload(Option<Arc<Mutex<Source>>>);
 
-/// What one try reads of it.
+/// The request body as read by one attempt.
 pub(crate) struct Sent {
     source: Option<Arc<Mutex<Source>>>,
     turn: u32,
-    /// Pieces that it has had.
+    /// The number of chunks that this attempt has read.
     place: usize,
 }
 
@@ -38,27 +39,28 @@ struct Source {
     body: Incoming,
     version: Version,
     length: Option<u64>,
-    /// All that was read, as long as that is little.
+    /// All chunks read so far, or `None` once they exceed the replay limits.
     kept: Option<Vec<Bytes>>,
     bytes: u64,
     most: u64,
-    /// The try that may read.
+    /// The number of the attempt that may read.
     turn: u32,
     moved: Instant,
     pace: Option<Pace>,
     fault: Option<Refusal>,
 }
 
-/// Only the time counts in which the client is waited for.
+/// Enforces a minimum upload rate. Only time spent waiting for the client counts.
 struct Pace {
     limits: (Duration, usize),
-    /// So many bytes are due in so much time.
+    /// The remaining time and bytes of the current period.
     due: (Duration, usize),
     waiting: Option<Pin<Box<Sleep>>>,
 }
 
 impl Upload {
-    /// A stream may be silent for as long as it likes.
+    /// Wraps a request body. gRPC streams have no minimum rate, because they may be idle
+    /// indefinitely.
     pub(crate) fn new(body: Incoming, limits: &Limits, head: &Head) -> Self {
         let limits = (limits.head, limits.pace);
         let (length, pace) = (body.size_hint().exact(), (!head.is_grpc()).then_some(Pace { limits, due: limits, waiting: None }));
@@ -83,7 +85,7 @@ impl Upload {
         if source.length > Some(most) { Err(Refusal::TOO_LARGE) } else { Ok(()) }
     }
 
-    /// Whether all of it will be kept.
+    /// Returns whether the whole body fits in the replay buffer.
     pub(crate) fn is_small(&self) -> bool {
         self.0.as_ref().is_none_or(|source| source.lock().length.is_some_and(|length| length <= KEPT))
     }
@@ -92,7 +94,7 @@ impl Upload {
         Sent { source: self.0.clone(), turn: self.0.as_ref().map_or(0, |source| source.lock().turn), place: 0 }
     }
 
-    /// Takes it from the last try. Whether it is still whole.
+    /// Detaches the body from the previous attempt. Returns whether it can still be replayed.
     pub(crate) fn rewind(&self) -> bool {
         self.0.as_ref().map(|source| source.lock()).is_none_or(|mut source| {
             source.turn += 1;
@@ -100,12 +102,12 @@ impl Upload {
         })
     }
 
-    /// For how long nothing of it has moved.
+    /// Returns the time since the last chunk was received.
     pub(crate) fn quiet(&self) -> Duration {
         self.0.as_ref().map_or(Duration::MAX, |source| source.lock().moved.elapsed())
     }
 
-    /// What its client has done wrong.
+    /// Returns the error that the client caused, if any.
     pub(crate) fn fault(&self) -> Option<Refusal> {
         self.0.as_ref()?.lock().fault
     }
@@ -116,7 +118,7 @@ impl Source {
         let Poll::Ready(frame) = inflow::poll(&mut self.body, self.version, context) else {
             return self.pace.as_mut().map_or(Poll::Pending, |pace| pace.poll(context).map(|()| Err(Refusal::SLOW)));
         };
-        let Some(frame) = frame.transpose().map_err(|_| Refusal::unclear("its body breaks off"))? else { return Poll::Ready(Ok(None)) };
+        let Some(frame) = frame.transpose().map_err(|_| Refusal::unclear("the request body is incomplete or malformed"))? else { return Poll::Ready(Ok(None)) };
         let bytes = frame.data_ref().map_or(0, Bytes::len);
         (self.bytes, self.moved) = (self.bytes + bytes as u64, Instant::now());
         self.pace.iter_mut().for_each(|pace| pace.came(bytes));
@@ -145,7 +147,7 @@ impl Body for Sent {
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let Self { source: Some(source), turn, place } = self.get_mut() else { return Poll::Ready(None) };
-        let mut source = Some(source.lock()).filter(|source| source.turn == *turn).ok_or("another try has the body")?;
+        let mut source = Some(source.lock()).filter(|source| source.turn == *turn).ok_or("the request body was taken over by a retry")?;
         let frame = match source.kept.as_ref().and_then(|kept| kept.get(*place)) {
             Some(data) => Ok(Some(Frame::data(data.clone()))),
             None => ready!(source.poll(context)),

@@ -1,4 +1,5 @@
-//! One request from its head to the beginning of its answer: through the steps of its route to a replica, and back through them in reverse.
+//! Handles one request from its headers to the start of its response. The request passes through
+//! its route's middleware to a replica, and the response passes back through it in reverse order.
 
 use std::sync::Arc;
 
@@ -23,10 +24,10 @@ use crate::table::{Entry, Table};
 use crate::tunnel;
 use crate::upload::Upload;
 
-/// Keeps a client on its side of a canary.
+/// The cookie that keeps a client on the same side of a canary split.
 const LOT: &str = "cluster-canary";
 
-/// See the module.
+/// A request with its matched route.
 pub(crate) struct Visit<'a> {
     router: &'a Router,
     entry: Entry,
@@ -34,7 +35,7 @@ pub(crate) struct Visit<'a> {
     pub(crate) upload: Upload,
 }
 
-/// The answer to a request of a client.
+/// Handles a client's request and returns the response.
 pub(crate) async fn answer(router: &Router, peer: &Peer, mut request: Request<Incoming>) -> Response<Answer> {
     let client = request.extensions_mut().remove::<OnUpgrade>();
     let mut visit = match Visit::begin(router, peer, request) {
@@ -47,7 +48,7 @@ pub(crate) async fn answer(router: &Router, peer: &Peer, mut request: Request<In
         _ => Box::pin(visit.walk(note.tries())).await,
     };
     let client = client.filter(|_| visit.head.upgrades());
-    // Nothing but this answer to that wish opens a tunnel.
+    // A tunnel is opened only for a 101 response to an upgrade request.
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         if let Some((client, open)) = client.zip(response.body_mut().take_open()) {
             note.answered(response.status().as_u16());
@@ -59,7 +60,7 @@ pub(crate) async fn answer(router: &Router, peer: &Peer, mut request: Request<In
     } else if client.is_some() {
         response.headers_mut().insert(header::CONNECTION, value("close"));
     }
-    // gRPC says 200 whatever happens; these are its words for faults of the server.
+    // gRPC always responds with 200, so its status codes for server errors are counted as 500.
     let has_failed = visit.head.is_grpc()
         && response.headers().get("grpc-status").is_some_and(|it| ["2", "13", "14", "15"].iter().any(|code| it == code));
     note.answered(if has_failed { 500 } else { response.status().as_u16() });
@@ -68,7 +69,8 @@ pub(crate) async fn answer(router: &Router, peer: &Peer, mut request: Request<In
 }
 
 impl<'a> Visit<'a> {
-    /// Or the answer, where the request is no service's.
+    /// Validates and routes a request. Returns a response as the error if the router answers the
+    /// request itself.
     fn begin(router: &'a Router, peer: &Peer, request: Request<Incoming>) -> Result<Self, Box<Response<Answer>>> {
         let ((parts, body), table) = (request.into_parts(), router.table.load());
         let head = Head::read(parts, !body.is_end_stream(), peer, &table.all.routing).map_err(Refusal::response)?;
@@ -77,7 +79,7 @@ impl<'a> Visit<'a> {
         }
         let found = table.find(head.scheme, &head);
         let is_named = |entry: &Entry| entry.way.route.host == head.host;
-        // A route for all plain requests does not take those for a site that has TLS.
+        // A wildcard HTTP route does not match requests for a host that has an HTTPS route.
         if head.scheme == Scheme::Http
             && !found.is_some_and(is_named)
             && table.find(Scheme::Https, &head).is_some_and(|it| found.is_none() || is_named(it))
@@ -94,7 +96,7 @@ impl<'a> Visit<'a> {
             }
         };
         if head.loosely().map_err(Refusal::response)?.is_some_and(is_barred) {
-            return Err(Refusal::unclear("a server may read its path as that of another route").response().into());
+            return Err(Refusal::unclear("ambiguous request path: a server could interpret it as the path of another route").response().into());
         }
         Ok(Self { router, entry, upload: Upload::new(body, &router.limits, &head), head })
     }
@@ -136,7 +138,8 @@ impl<'a> Visit<'a> {
         response
     }
 
-    /// What another service says to this client at a path. The steps of that one's route are for the world, and not taken.
+    /// Sends a subrequest for this client to another service. That service's middleware is skipped,
+    /// because it applies only to external requests.
     pub(crate) async fn ask(&self, target: &Target, path: &str) -> Result<Response<Answer>, Refusal> {
         let entry = &self.router.table.load().target(&self.entry.service, target).ok_or(Refusal::CLOSED)?;
         let (head, port) = (&self.head.aside(&target.host, path)?, target.port.unwrap_or(entry.way.route.port));
@@ -146,7 +149,8 @@ impl<'a> Visit<'a> {
     }
 }
 
-/// What an authority, or the leader before it, is told. Other tokens go to the service, which may order certificates of its own.
+/// Returns the response to an HTTP-01 challenge from an ACME server, or to the leader's check that
+/// precedes it. Other tokens are forwarded to the service, which may order its own certificates.
 fn proof(table: &Table, head: &Head) -> Option<String> {
     match head.parts.uri.path().strip_prefix(CHALLENGE_PATH)? {
         OWN_TOKEN => table.node.map(|node| node.to_string()),

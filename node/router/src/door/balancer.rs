@@ -1,4 +1,5 @@
-//! The PROXY protocol, versions 1 and 2: a balancer says who its client is before that one's first byte. Not one byte more is read.
+//! The PROXY protocol, versions 1 and 2, with which a load balancer sends the client's address
+//! before the client's data. No byte beyond the header is consumed.
 
 use std::io;
 use std::net::IpAddr;
@@ -7,10 +8,11 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 
 const SECOND: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";
-/// Bytes of the first version's line.
+/// The maximum length of a version 1 header.
 const LINE: usize = 107;
 
-/// None when the balancer calls for itself, as to see whether this host is well.
+/// Reads the header and returns the client's address, or `None` for the load balancer's own
+/// connections, such as health checks.
 pub(super) async fn client(stream: &mut TcpStream) -> io::Result<Option<IpAddr>> {
     let mut front = [0; SECOND.len()];
     stream.read_exact(&mut front).await?;

@@ -1,4 +1,5 @@
-//! Counts connections, in all and by address, so that one client cannot take every place.
+//! Limits connections in total and per address, so that one client cannot use up the router's
+//! capacity.
 
 use std::collections::HashMap;
 use std::io;
@@ -9,16 +10,18 @@ use parking_lot::Mutex;
 
 use crate::limits::Limits;
 
-/// How many there are, and how many of each address. Balancers have none.
+/// The total number of connections and the number per address. Load balancers are counted without
+/// an address.
 #[derive(Default)]
 pub(crate) struct Crowd(Mutex<(usize, HashMap<Option<IpAddr>, usize>)>);
 
-/// One connection, or one request of HTTP/2: each of those takes a connection to a replica.
+/// A permit for one connection or one HTTP/2 request, each of which may need an upstream
+/// connection.
 pub(super) struct Place(Arc<Crowd>, pub(super) Option<IpAddr>);
 
 impl Crowd {
     pub(super) fn enter(self: &Arc<Self>, address: Option<IpAddr>, limits: &Limits) -> io::Result<Place> {
-        // Whoever has one address of IPv6 has all that begin with the same 64 bits.
+        // IPv6 clients are grouped by /64, because one client usually controls the whole prefix.
         let address = address.map(|it| if let IpAddr::V6(it) = it { Ipv6Addr::from_bits(it.to_bits() >> 64 << 64).into() } else { it });
         let (all, each) = &mut *self.0.lock();
         if *all >= limits.connections || (address.is_some() && each.get(&address) >= Some(&limits.per_address)) {

@@ -1,5 +1,6 @@
-//! How long a client may take: to say what it wants, to take its answer, and to come again. A connection in use sets no timer for that. It counts
-//! what moves, and is looked at now and then.
+//! Client timeouts for sending request headers, reading a response and staying idle between
+//! requests. An active connection does not set a timer per operation. It counts its progress, which
+//! is polled periodically.
 
 use std::io;
 use std::pin::Pin;
@@ -16,10 +17,11 @@ use super::{Place, Stream};
 use crate::limits::Limits;
 
 const LENGTH: &[u8] = b"content-length:";
-/// Bytes that are read before hyper has its buffers: enough for many a head.
+/// The size of the first read, before hyper allocates its buffers. It is enough for the headers of
+/// many requests.
 const FIRST: usize = 512;
 
-/// See the module. One for each connection.
+/// Tracks the activity of one connection to enforce its timeouts.
 #[derive(Default)]
 pub(super) struct Patience {
     state: Mutex<State>,
@@ -28,26 +30,28 @@ pub(super) struct Patience {
 
 #[derive(Default)]
 struct State {
-    /// Whether its bytes are those of HTTP/1.
+    /// Whether the connection carries HTTP/1.
     is_text: bool,
-    /// A head that has begun.
+    /// The request headers that are being received.
     head: Option<Heading>,
-    /// Requests that are not answered whole, and those of them whose client has not taken what there is.
+    /// The number of requests in flight, and how many of them have response data that the client
+    /// has not read.
     open: usize,
     untaken: usize,
-    /// Whether the last request had a body: some of that may come after its answer.
+    /// Whether the last request had a body, part of which may arrive after the response.
     had_body: bool,
-    /// Whether bytes wait that the client has not taken.
+    /// Whether writing to the client is blocked.
     is_clogged: bool,
-    /// Grows with each head, and each piece of an answer.
+    /// Incremented for each request and each chunk of a response.
     moves: u64,
-    /// Nobody looks before it is woken.
+    /// Whether the timeout task is asleep and must be woken on progress.
     is_dozing: bool,
-    /// Who is to hear that the client has ended its side, once that has its answer.
+    /// The reader to wake after the response, if the client has half-closed the connection.
     ended: Option<Waker>,
 }
 
-/// Follows the lines of a head. hyper drops a length that stands beside a coding without a word, and a balancer before us may have gone by it.
+/// Scans HTTP/1 request headers for `Content-Length`. hyper silently drops that header if
+/// `Transfer-Encoding` is present too, but a load balancer in front of the router may have used it.
 #[derive(Default)]
 struct Heading {
     column: usize,
@@ -57,16 +61,16 @@ struct Heading {
     is_whole: bool,
 }
 
-/// Why a connection is looked after no longer.
+/// The reason why a connection is inactive.
 #[derive(PartialEq, Eq)]
 pub(super) enum Lull {
-    /// Nothing is under way, so it needs no buffers.
+    /// No request is in progress, so the connection needs no buffers.
     Rest,
-    /// The client has taken too long.
+    /// The client exceeded a timeout.
     Over,
 }
 
-/// A request whose head is there.
+/// A guard for a request whose headers have been received.
 pub(crate) struct Busy {
     patience: Arc<Patience>,
     is_untaken: bool,
@@ -74,17 +78,17 @@ pub(crate) struct Busy {
     pub(super) place: Option<Place>,
 }
 
-/// A client's connection whose bytes are noticed.
+/// A client stream that reports its reads and writes to an [`ActivityTracker`].
 pub(super) struct Noticed {
     pub(super) stream: Box<dyn Stream>,
-    /// What was taken from the stream already.
+    /// Bytes that were already read from the stream and must be returned first.
     pub(super) unread: Bytes,
     pub(super) patience: Arc<Patience>,
     pub(super) place: Place,
 }
 
 impl Patience {
-    /// A client of HTTP/1 that connects wants something.
+    /// Creates a tracker. For HTTP/1, the header timeout starts immediately.
     pub(super) fn new(is_h2: bool) -> Arc<Self> {
         Arc::new(Self {
             state: Mutex::new(State { is_text: !is_h2, head: (!is_h2).then(Heading::default), ..State::default() }),
@@ -104,17 +108,17 @@ impl Patience {
         }
     }
 
-    /// What follows is no HTTP.
+    /// Stops scanning for HTTP after a protocol upgrade.
     pub(super) fn look_away(&self) {
         self.state.lock().is_text = false;
     }
 
-    /// Whether all that the client has begun to say is read and answered.
+    /// Returns whether every request that the client started has been read and answered.
     pub(super) fn is_at_rest(&self) -> bool {
         self.state.lock().is_at_rest()
     }
 
-    /// Waits until nothing has moved for a while.
+    /// Waits until the connection becomes idle or exceeds a timeout.
     pub(super) async fn lull(&self, limits: &Limits) -> Lull {
         let (mut seen, mut since) = (0, Instant::now());
         loop {
@@ -149,7 +153,8 @@ impl Patience {
         polled
     }
 
-    /// A client that has ended its side may still wait for its answer, or be gone: nothing tells the two apart.
+    /// Records a read. End of input is deferred while a request is in flight, because a client that
+    /// half-closed and is waiting for its response is indistinguishable from one that is gone.
     fn read(&self, bytes: &[u8], waker: &Waker) -> Poll<()> {
         let mut state = self.state.lock();
         if state.is_text && state.open > 0 && bytes.is_empty() {
@@ -199,7 +204,7 @@ impl Heading {
 }
 
 impl Busy {
-    /// The client has asked for more of its answer. Whether it got some.
+    /// Records that the response body was polled, and whether it had data.
     pub(crate) fn offers(&mut self, has_some: bool) {
         if has_some || self.is_untaken {
             let mut state = self.patience.state.lock();
@@ -219,7 +224,7 @@ impl Drop for Busy {
 }
 
 impl Noticed {
-    /// Waits until the client says something.
+    /// Waits until the client sends data.
     pub(super) async fn stirs(&mut self) -> io::Result<()> {
         if self.unread.is_empty() {
             self.unread = first_bytes(&mut self.stream).await?;
@@ -227,14 +232,14 @@ impl Noticed {
         Ok(())
     }
 
-    /// Ends our side, and reads until the client has ended its own.
+    /// Shuts down the write side, and discards input until the client closes its side.
     pub(super) async fn linger(&mut self) -> io::Result<u64> {
         self.stream.shutdown().await?;
         tokio::io::copy(&mut self.stream, &mut tokio::io::sink()).await
     }
 }
 
-/// They are none when the client has ended its side.
+/// Reads the first bytes from a client. The result is empty if the client has closed its side.
 pub(super) async fn first_bytes(stream: &mut impl Stream) -> io::Result<Bytes> {
     let mut bytes = Vec::with_capacity(FIRST);
     stream.read_buf(&mut bytes).await.map(|_| bytes.into())

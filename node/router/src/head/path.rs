@@ -1,13 +1,14 @@
-//! Gives a path one spelling, by which its route is chosen and which the replica gets. Else `/%61dmin` or `//admin` would go round a route that
-//! guards `/admin`. Pure.
+//! Pure path normalization. The normalized path both selects the route and is sent to the replica.
+//! Otherwise `/%61dmin` or `//admin` could bypass a route that protects `/admin`.
 
 use http::uri::PathAndQuery;
 
 use crate::refusal::Refusal;
 
-/// Letters lose their `%`, and empty segments and `.` go. `%2F` stays. What any server reads as `..` is refused.
+/// Decodes percent-encoded unreserved characters and removes empty and `.` segments. `%2F` is kept.
+/// A path that any server could interpret as containing `..` is rejected.
 pub(super) fn plain(target: PathAndQuery) -> Result<PathAndQuery, Refusal> {
-    let (path, refusal) = (target.path(), Refusal::unclear("its path must begin with / and have no .."));
+    let (path, refusal) = (target.path(), Refusal::unclear("invalid request path: it must start with / and must not contain .. segments or malformed percent-encoding"));
     let is_odd = |pair: &[u8]| matches!(pair, [b'/', b'/' | b'.'] | [_, b'%' | b'\\']);
     if path.starts_with('/') && !path.as_bytes().windows(2).any(is_odd) {
         return Ok(target);
@@ -25,13 +26,16 @@ pub(super) fn plain(target: PathAndQuery) -> Result<PathAndQuery, Refusal> {
     plain.try_into().map_err(|_| refusal)
 }
 
-/// What some servers make of a plain path: they decode all, take `\` for `/`, and leave out what follows a `;`. None when there is no such sign.
+/// Returns a normalized path as lenient servers interpret it: they decode reserved characters,
+/// treat `\` as `/`, and drop the rest of a segment after `;`. Returns `None` if the path has no
+/// such character.
 pub(super) fn loose(path: &str) -> Option<String> {
     let decoded = decoded(Some(path).filter(|path| path.contains(['%', ';', '\\']))?, "/\\;:@!$&'()*+,=")?;
     Some(decoded.split(['/', '\\']).filter_map(|segment| segment.split(';').next()).collect::<Vec<_>>().join("/"))
 }
 
-/// None when a `%` has no two digits: what follows it could become them.
+/// Decodes percent-encoded alphanumeric characters and those in `signs`. Returns `None` if a `%`
+/// lacks two hex digits, because decoding the following text could produce them.
 fn decoded(path: &str, signs: &str) -> Option<String> {
     let mut pieces = path.split('%');
     let mut decoded = pieces.next()?.to_owned();

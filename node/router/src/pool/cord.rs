@@ -1,4 +1,5 @@
-//! A connection to a replica that can be cut from elsewhere, whoever reads it at the time: a request, a stream of HTTP/2 or a tunnel.
+//! Upstream connections that another task can abort, whether a request, an HTTP/2 stream or a
+//! tunnel is using them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,10 +11,10 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// All connections to one replica; none once they are cut.
+/// All connections to one replica. It holds `None` once they have been aborted.
 pub(crate) struct Cords(Mutex<Option<BTreeMap<usize, Arc<Mutex<TcpStream>>>>>);
 
-/// See the module.
+/// A TCP stream that its [`AbortableConnections`] can abort.
 pub(super) struct Cord(Arc<Mutex<TcpStream>>, Arc<Cords>);
 
 impl Default for Cords {
@@ -29,7 +30,8 @@ impl Cords {
         Ok(Cord(stream, Arc::clone(self)))
     }
 
-    /// Their readers get an error, and no end that could pass for that of an answer.
+    /// Aborts all connections. Readers get an error instead of an end of stream, which could be
+    /// mistaken for the end of a response.
     pub(crate) fn cut(&self) {
         for stream in self.0.lock().take().unwrap_or_default().values() {
             let _ = rustix::net::connect_unspec(&*stream.lock());

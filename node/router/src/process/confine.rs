@@ -1,5 +1,7 @@
-//! What is left to a router, should a request ever take it over: a user that owns nothing, an empty root, and the system calls of a server. It can
-//! open no file, start no program and reach no unix socket. The host's rules let it call nobody but containers.
+//! Sandboxes the router in case a request compromises it. The router runs as a user that owns
+//! nothing, in an empty root directory, and with only the system calls that a server needs. It
+//! cannot open files, run programs or connect to Unix sockets. The host's nftables rules let it
+//! connect only to containers.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,7 +27,7 @@ const ALLOWED: &[libc::c_long] = {
         SYS_clock_gettime, SYS_gettimeofday, SYS_clock_nanosleep, SYS_getrandom,
     ]
 };
-/// Calls of which some bits of an argument must have a value.
+/// System calls that are allowed only if an argument has a given value under a mask.
 const NARROWED: [(libc::c_long, u8, i32, i32); 6] = [
     (libc::SYS_socket, 0, -1, libc::AF_INET),
     (libc::SYS_socket, 1, 0xf, libc::SOCK_STREAM),
@@ -35,7 +37,7 @@ const NARROWED: [(libc::c_long, u8, i32, i32); 6] = [
     (libc::SYS_prctl, 0, -1, libc::PR_SET_NAME),
 ];
 
-/// Takes as many open files as it can get, and says how many.
+/// Raises the open file limit as far as possible and returns it.
 pub(super) fn most_files() -> usize {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap_or_default();
     let most = [FILES, hard].into_iter().find(|most| setrlimit(Resource::RLIMIT_NOFILE, *most, *most).is_ok());
@@ -43,7 +45,7 @@ pub(super) fn most_files() -> usize {
 }
 
 pub(super) fn confine() -> io::Result<()> {
-    // Ctrl-C at the daemon's terminal is not meant for it.
+    // A new session keeps Ctrl-C at the daemon's terminal from reaching the router.
     setsid()?;
     prctl::set_name(c"router")?;
     chroot(".")?;
@@ -51,12 +53,13 @@ pub(super) fn confine() -> io::Result<()> {
     setgroups(&[])?;
     setresgid(group, group, group)?;
     setresuid(user, user, user)?;
-    // Its memory has keys.
+    // The router's memory contains private keys.
     prctl::set_dumpable(false)?;
     seccompiler::apply_filter(&filter().map_err(io::Error::other)?).map_err(io::Error::other)
 }
 
-/// All else seems not to exist, so the C library falls back from `clone3` to what can be looked into.
+/// Builds the seccomp filter. All other calls fail with `ENOSYS`, so the C library falls back from
+/// `clone3` to `clone`, whose flags the filter can inspect.
 fn filter() -> Result<BpfProgram, seccompiler::BackendError> {
     let mut rules: BTreeMap<i64, Vec<SeccompRule>> = ALLOWED.iter().map(|call| (*call, Vec::new())).collect();
     let condition = |(_, argument, mask, value): &(_, u8, i32, i32)| {

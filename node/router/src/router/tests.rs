@@ -1,4 +1,4 @@
-//! A router on real sockets, between clients and replicas that write their bytes by hand.
+//! Tests of a router on real sockets, with clients and replicas that write raw HTTP.
 
 mod clients;
 mod drain;
@@ -19,11 +19,12 @@ use tokio::time::{sleep, timeout};
 use super::*;
 use crate::door;
 
-/// What takes so long hangs.
+/// A timeout that expires only if a test hangs.
 const FOR_EVER: Duration = Duration::from_secs(60);
 const MOMENT: Duration = Duration::from_millis(100);
 
-/// A router with both its ports, and one port on which replicas listen at addresses of their own.
+/// A router with its HTTP and HTTPS ports, and one port on which each replica listens at its own
+/// address.
 struct Bed {
     router: Arc<Router>,
     plain: SocketAddr,
@@ -32,7 +33,7 @@ struct Bed {
     port: u16,
 }
 
-/// One side of a connection.
+/// One end of a connection.
 struct Wire(BufReader<TcpStream>);
 
 impl Bed {
@@ -51,7 +52,8 @@ impl Bed {
         Self { router, plain, secure, port: held.local_addr().unwrap().port(), _port: held }
     }
 
-    /// The service `web` under `http://a`, with one replica that the test plays.
+    /// Adds the service `web` at `http://a` and returns the listener of its only replica, which the
+    /// test scripts.
     async fn played(&self, options: &str) -> TcpListener {
         self.serve("web", &[&format!("http://a,{options}")], &[1]);
         self.listen(1).await
@@ -61,7 +63,8 @@ impl Bed {
         TcpListener::bind((Ipv4Addr::new(127, 0, 1, replica), self.port)).await.unwrap()
     }
 
-    /// A replica that answers with its number and what it got, with the status that `x-status` asks for. It tells each request.
+    /// Starts a replica that echoes each request together with its own number, using the status
+    /// from `x-status-N`. Returns a receiver for the requests.
     async fn echo(&self, replica: u8) -> mpsc::UnboundedReceiver<String> {
         let (listener, (tell, told)) = (self.listen(replica).await, mpsc::unbounded_channel());
         tokio::spawn(async move {
@@ -79,7 +82,8 @@ impl Bed {
         told
     }
 
-    /// Each replica's revision is its number. Says who still answers.
+    /// Adds a service in which each replica's revision is its number. Returns the number of
+    /// draining replicas.
     fn serve(&self, name: &str, routes: &[&str], replicas: &[u8]) -> usize {
         self.put(ViewItem::Service(self.service(name, routes, replicas)))
     }
@@ -115,14 +119,14 @@ impl Bed {
         until(|| self.router.apply(&Delivery::default()).is_empty()).await;
     }
 
-    /// A client that has said this.
+    /// Connects a client and sends `text`.
     async fn client(&self, text: &str) -> Wire {
         let mut wire = Wire(BufReader::new(TcpStream::connect(self.plain).await.unwrap()));
         wire.say(text).await;
         wire
     }
 
-    /// The answer to a GET of `HOST/PATH`, with further lines of its head.
+    /// Sends a GET for `HOST/PATH` with extra header lines and returns the response.
     async fn get(&self, place: &str, lines: &str) -> String {
         let (host, path) = place.split_once('/').unwrap_or((place, ""));
         self.client(&format!("GET /{path} HTTP/1.1\nHost: {host}\n{lines}\n")).await.hear().await
@@ -134,7 +138,7 @@ impl Wire {
         Self(BufReader::new(timeout(FOR_EVER, listener.accept()).await.unwrap().unwrap().0))
     }
 
-    /// Each line gets the end that HTTP wants.
+    /// Sends text with its line endings converted to CRLF.
     async fn say(&mut self, text: &str) {
         let _ = self.0.write_all(text.replace('\n', "\r\n").as_bytes()).await;
     }
@@ -166,7 +170,7 @@ impl Wire {
         self.bytes(count + 2).await.map(|bytes| bytes[..count].into())
     }
 
-    /// Head and body; none when the connection ends before.
+    /// Reads the headers and body of a message, or returns `None` if the connection closes first.
     async fn message(&mut self) -> Option<String> {
         let head = self.head().await?;
         let mut body = self.bytes(header(&head, "content-length").map_or(0, |length| length.parse().unwrap())).await?;
@@ -194,7 +198,8 @@ fn status(answer: &str) -> u16 {
     answer[9..12].parse().unwrap()
 }
 
-/// The first of that name: of an echo's own head, else of the request in its body.
+/// Returns the first header with this name, from an echo response's own headers or else from the
+/// echoed request.
 fn header<'a>(message: &'a str, name: &str) -> Option<&'a str> {
     message.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
 }

@@ -1,4 +1,5 @@
-//! The routers of this host and its ports, brought to what the view asks for. Each call looks at what is, so a daemon may die at any point of it.
+//! Reconciles this host's router processes and listening sockets with the view. Each call starts
+//! from the actual state, so the daemon can crash at any point.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -16,23 +17,23 @@ use tokio::sync::Notify;
 use super::member::Member;
 use crate::line::Bundle;
 
-/// Connections that wait to be accepted; the kernel may allow fewer.
+/// The listen backlog. The kernel may cap it.
 const BACKLOG: u32 = 65_535;
-/// After so long a silent client is asked whether it is still there.
+/// The idle time after which TCP keepalive probes are sent to a client.
 const SILENCE: Duration = Duration::from_secs(120);
 
-/// See the module.
+/// Manages the router processes and listening sockets of this host.
 pub(super) struct Crew {
     folder: PathBuf,
     wake: Arc<Notify>,
-    /// The one that is to be at the ports comes last.
+    /// The routers. The active one is last.
     members: Vec<Member>,
     ports: BTreeMap<Scheme, OwnedFd>,
-    /// What routers need of the view; none before there is one.
+    /// The part of the view that routers need, or `None` until there is a view.
     view: Option<Arc<ViewItems>>,
     /// Whether the managers have sent a view to this daemon.
     pub(super) is_current: bool,
-    /// Port 80 is needed for every route: for redirects and proofs.
+    /// The ports that must be open. Every route needs port 80 for redirects and ACME challenges.
     wanted: BTreeSet<Scheme>,
 }
 
@@ -62,7 +63,9 @@ impl Crew {
         (self.view, self.wanted) = (Some(Arc::new(needed)), wanted);
     }
 
-    /// Says what could not be done.
+    /// Brings the routers and ports to the desired state, and returns a message for each failure.
+    /// Each message must start with "the router " or "port ", which is how
+    /// `NodeNetwork::is_of_router` recognizes it.
     pub(super) async fn settle(&mut self, certificates: Option<&Arc<Items<Bundle>>>) -> Vec<String> {
         let knows_better = !self.is_current && self.members.last().is_some_and(Member::serves_by_itself);
         let Some(view) = self.view.clone().filter(|_| !knows_better) else { return Vec::new() };
@@ -70,9 +73,10 @@ impl Crew {
         for mut member in std::mem::take(&mut self.members) {
             match member.tell(&view, certificates).await {
                 Ok(()) => self.members.push(member),
-                // That this daemon can open no file says nothing of the router.
+                // Running out of file descriptors in the daemon does not mean that the router has
+                // failed.
                 Err(error) if matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) => {
-                    troubles.push(format!("the router cannot be told: {error}"));
+                    troubles.push(format!("the router could not be updated: {error}"));
                     self.members.push(member.untold());
                 }
                 Err(error) => member.bury(&error),
@@ -80,12 +84,14 @@ impl Crew {
         }
         troubles.extend(self.open(certificates.is_some()));
         if let Err(error) = self.staff(&view, certificates).await {
-            troubles.push(format!("the router for ports 80 and 443 does not start: {error}"));
+            troubles.push(format!("the router for ports 80 and 443 failed to start: {error}"));
         }
         troubles
     }
 
-    /// A client that is refused tries the next address of a name, and one whose handshake fails does not: so port 443 waits for its keys.
+    /// Opens the required ports. Port 443 waits for the certificates, because a client whose
+    /// connection is refused tries the host name's next address, but one whose handshake fails does
+    /// not.
     fn open(&mut self, has_keys: bool) -> Vec<String> {
         self.ports.retain(|_, _| !self.wanted.is_empty());
         let mut troubles = Vec::new();
@@ -100,7 +106,9 @@ impl Crew {
         troubles
     }
 
-    /// The next one accepts before the last one stops. One that has keys is not replaced by one that would have none.
+    /// Starts a new router if needed and retires the others. The new router accepts connections
+    /// before the old one stops. A router that has certificates is not replaced by one that would
+    /// have none.
     async fn staff(&mut self, view: &Arc<ViewItems>, certificates: Option<&Arc<Items<Bundle>>>) -> io::Result<()> {
         let stays = self.members.last().is_some_and(|last| last.accepts() && (last.is_fresh() || certificates.is_none()));
         self.ports.retain(|scheme, _| stays || certificates.is_some() || *scheme == Scheme::Http);
@@ -131,7 +139,8 @@ impl Crew {
     }
 }
 
-/// At all addresses, of both kinds where the host has them. Connections inherit the options.
+/// Listens on all addresses, including IPv6 if the host supports it. Accepted connections inherit
+/// the socket options.
 fn listen(port: u16) -> io::Result<OwnedFd> {
     let (socket, any) = match TcpSocket::new_v6() {
         Ok(socket) => sockopt::set_ipv6_v6only(&socket, false).map(|()| (socket, IpAddr::from(Ipv6Addr::UNSPECIFIED)))?,

@@ -1,4 +1,5 @@
-//! One router as its daemon knows it: by a unix socket that is named after its process.
+//! The daemon's handle to one router process, which it controls through a Unix socket named after
+//! the router's PID.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -22,17 +23,17 @@ use tokio::sync::Notify;
 use crate::line::{self, Bundle, Call, Hello};
 use crate::process;
 
-/// This very program, also when its file was replaced.
+/// The running binary, even if its file has been replaced.
 const PROGRAM: &str = "/proc/self/exe";
-/// A router that takes longer to answer hangs, and serves nobody.
+/// The timeout of a control request. A router that takes longer is assumed to be hung.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// See the module.
+/// A handle to one router process.
 #[derive(Default)]
 pub(super) struct Member {
     pub(super) socket: PathBuf,
     pub(super) answering: BTreeSet<Ipv4Addr>,
-    /// Whether it is of another build, or has asked for a successor.
+    /// Whether the router runs a different binary or has asked to be replaced.
     is_stale: Arc<AtomicBool>,
     is_retired: bool,
     has_ended: Arc<AtomicBool>,
@@ -42,7 +43,8 @@ pub(super) struct Member {
 }
 
 impl Member {
-    /// It gets its socket as standard input, and an empty folder to shut itself in.
+    /// Starts a router. It receives its control socket as standard input, and an empty working
+    /// directory to use as its root.
     pub(super) fn start(folder: &Path) -> io::Result<Self> {
         let (empty, unnamed) = (folder.join("empty"), folder.join("next"));
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&empty)?;
@@ -52,11 +54,11 @@ impl Member {
         let child = command.stdin(OwnedFd::from(UnixListener::bind(&unnamed)?)).stdout(Stdio::null()).spawn()?;
         let socket = folder.join(child.id().to_string());
         fs::rename(unnamed, &socket)?;
-        tracing::info!(pid = child.id(), "a router starts");
+        tracing::info!(pid = child.id(), "starting a router");
         Ok(Self { socket, ..Self::default() })
     }
 
-    /// One that an earlier daemon started. Its ports are added.
+    /// Adopts a router that a previous daemon started, and adds its listening sockets to `ports`.
     pub(super) async fn find(socket: PathBuf, ports: &mut BTreeMap<Scheme, OwnedFd>, wake: &Arc<Notify>) -> Option<Self> {
         let mut member = Some(Self { socket, ..Self::default() }).filter(|member| !member.socket.is_dir())?;
         let (hello, sockets) = call::<Hello>(&member.socket, &Call::Hello, &[]).await.inspect_err(|error| member.bury(error)).ok()?;
@@ -67,7 +69,7 @@ impl Member {
         Some(member)
     }
 
-    /// Wakes the daemon when it wants a successor, and when it has ended.
+    /// Notifies `wake` when the router asks to be replaced or exits.
     pub(super) fn watch(&self, wake: &Arc<Notify>) {
         let (socket, wake, [is_stale, has_ended]) =
             (self.socket.clone(), Arc::clone(wake), [&self.is_stale, &self.has_ended].map(Arc::clone));
@@ -85,7 +87,7 @@ impl Member {
         !self.ports.is_empty()
     }
 
-    /// Whether it goes by what an earlier daemon has told it.
+    /// Returns whether the router is still serving with the view from a previous daemon.
     pub(super) fn serves_by_itself(&self) -> bool {
         self.accepts() && self.view.is_none() && !self.has_ended.load(Ordering::Relaxed)
     }
@@ -94,7 +96,8 @@ impl Member {
         !self.is_stale.load(Ordering::Relaxed)
     }
 
-    /// Sends what is new to it, and hears who still answers.
+    /// Sends the changes to the view and the certificates, and updates the set of draining
+    /// replicas.
     pub(super) async fn tell(&mut self, view: &Arc<ViewItems>, certificates: Option<&Arc<Items<Bundle>>>) -> io::Result<()> {
         if let Some(news) = certificates.map(|certificates| news(&mut self.certificates, certificates)).filter(|news| !news.is_empty()) {
             call::<()>(&self.socket, &Call::Certificates(news), &[]).await?;
@@ -106,7 +109,7 @@ impl Member {
         Ok(())
     }
 
-    /// It is told everything next time.
+    /// Clears the record of what was sent, so that the next `sync` sends everything.
     pub(super) fn untold(self) -> Self {
         Self { view: None, certificates: None, ..self }
     }
@@ -129,11 +132,12 @@ impl Member {
         Ok(())
     }
 
-    /// Makes an end of one that does not answer. While its socket takes connections, the number in its name is still its own.
+    /// Kills an unresponsive router and removes its socket. The PID in the socket's name is valid
+    /// only while the socket still accepts connections.
     pub(super) fn bury(&self, error: &io::Error) {
         let pid = self.socket.file_name().and_then(|name| Pid::from_raw(name.to_str()?.parse().ok()?));
         if !self.is_retired {
-            tracing::warn!(socket = %self.socket.display(), %error, "a router has ended, or does not answer");
+            tracing::warn!(socket = %self.socket.display(), %error, "a router has exited or is not responding");
         }
         if let Some(pid) = pid {
             if error.kind() != io::ErrorKind::ConnectionRefused {
@@ -141,7 +145,8 @@ impl Member {
             }
             tokio::spawn(async move {
                 tokio::time::sleep(Duration::from_secs(1)).await;
-                // That of an earlier daemon is no child of this one.
+                // This fails for a router of a previous daemon, which is not a child of this
+                // process.
                 let _ = waitpid(Some(pid), WaitOptions::NOHANG);
             });
         }
@@ -157,7 +162,8 @@ fn news<T: Delivered>(sent: &mut Option<Arc<Items<T>>>, wanted: &Arc<Items<T>>) 
     }
 }
 
-/// Tells one file of the program from another, without reading it.
+/// Returns an identifier of the running binary from its inode and modification time, without
+/// reading it.
 fn build() -> io::Result<String> {
     fs::metadata(PROGRAM).map(|file| format!("{}.{}", file.ino(), file.mtime()))
 }

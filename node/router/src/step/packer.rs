@@ -1,4 +1,5 @@
-//! Packs an answer with gzip while it passes. What has come is sent as soon as the replica pauses, so a page that is made slowly arrives as it is made.
+//! Streaming gzip compression of responses. Output is flushed whenever the replica pauses, so a
+//! page that is generated slowly arrives incrementally.
 
 use std::io::Write as _;
 use std::task::Poll;
@@ -12,9 +13,9 @@ use crate::answer::Answer;
 use crate::head::{EVENTS, Head, has_type, names, value, words};
 use crate::inflow::Polled;
 
-/// A smaller answer fits one packet anyway.
+/// Smaller responses are not compressed, because they fit in one packet anyway.
 const WORTH: u64 = 1_024;
-/// Streams, and what is packed by its nature.
+/// The content types of streams and of already compressed formats.
 const NEVER: [&str; 11] = [
     EVENTS,
     "application/grpc",
@@ -29,7 +30,7 @@ const NEVER: [&str; 11] = [
     "image/avif",
 ];
 
-/// See the module.
+/// Compresses one response body.
 pub(crate) struct Packer {
     encoder: GzEncoder<Vec<u8>>,
     holds_back: bool,
@@ -37,7 +38,7 @@ pub(crate) struct Packer {
 }
 
 impl Packer {
-    /// Has an answer packed where that is right.
+    /// Enables compression for a response if it is eligible and the client accepts gzip.
     pub(crate) fn offer(head: &Head, response: &mut Response<Answer>) {
         let headers = response.headers();
         let is_fixed = [header::CONTENT_ENCODING, header::CONTENT_RANGE, header::TRAILER].iter().any(|name| headers.contains_key(name));
@@ -69,7 +70,7 @@ impl Packer {
             let polled = source()?;
             let held_back = std::mem::replace(&mut self.holds_back, polled.is_ready());
             self.has_ended = matches!(polled, Poll::Ready(None));
-            // Memory takes all that is written.
+            // Writing to a `Vec` cannot fail.
             let _ = match polled {
                 Poll::Ready(Some(frame)) => self.encoder.write_all(&frame.into_data().unwrap_or_default()),
                 Poll::Ready(None) => self.encoder.try_finish(),

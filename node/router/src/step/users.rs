@@ -1,7 +1,8 @@
-//! Who may enter with a name and a password, by lines as `htpasswd` writes them.
+//! HTTP basic authentication against entries in `htpasswd` format.
 //!
-//! A hash is slow on purpose. So a password that was right is remembered by its digest, and one at a time is tried, beside the threads that have
-//! clients: who guesses takes one processor at most, and holds up nobody who is in.
+//! Password hashes are deliberately slow. The digest of verified credentials is therefore cached,
+//! and only one password is hashed at a time, on a blocking thread. An attacker who guesses
+//! passwords uses at most one CPU and does not delay authenticated users.
 
 use std::collections::HashMap;
 
@@ -14,11 +15,12 @@ use md5::{Digest as _, Md5};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-/// Bytes of a name and a password: the older hashes take longer with each.
+/// The maximum length of the username and password together. The older hashes get slower with each
+/// byte.
 const LONGEST: usize = 512;
 static TURN: Semaphore = Semaphore::const_new(1);
 
-/// Each one's hash, and the digest of what he came in with.
+/// Each user's password hash and the digest of the last verified credentials, by username.
 pub(crate) struct Users(HashMap<String, (String, Mutex<Option<Digest>>)>);
 
 impl Users {
@@ -42,7 +44,7 @@ impl Users {
             return Some(());
         }
         let turn = TURN.acquire().await.ok()?;
-        // A name that is not known takes as long as one that is.
+        // An unknown username takes as long to check as a known one.
         let (hash, password) = (user.or(self.0.values().next())?.0.clone(), password.to_owned());
         let is_right = is_in() || tokio::task::spawn_blocking(move || (verify(password.as_bytes(), &hash), turn).0).await.ok()?;
         user.filter(|_| is_right).map(|(_, known)| *known.lock() = Some(sum))
@@ -61,7 +63,7 @@ fn verify(password: &[u8], hash: &str) -> bool {
     }
 }
 
-/// What `htpasswd` makes unless it is told better.
+/// Computes an MD5-crypt hash, which is the default of `htpasswd`.
 fn md5_crypt(password: &[u8], kind: &str, salt: &[u8]) -> Vec<u8> {
     const DIGITS: &[u8] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
     const ORDER: [&[usize]; 6] = [&[0, 6, 12], &[1, 7, 13], &[2, 8, 14], &[3, 9, 15], &[4, 10, 5], &[11]];
@@ -84,7 +86,7 @@ fn md5_crypt(password: &[u8], kind: &str, salt: &[u8]) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    /// Made by openssl and by the C library.
+    /// The hashes were generated with openssl and the C library.
     #[test]
     fn all_hashes_of_htpasswd_are_known() {
         for hash in [

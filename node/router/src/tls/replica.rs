@@ -1,4 +1,5 @@
-//! TLS to a container that speaks nothing else. Its certificate is not judged: who it is follows from its address, which the managers gave it.
+//! TLS to a container that serves only HTTPS. Its certificate is not verified, because the
+//! container is identified by the address that the managers assigned to it.
 
 use std::io;
 use std::sync::Arc;

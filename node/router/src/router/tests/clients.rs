@@ -1,4 +1,4 @@
-//! Clients that are slow, many, half gone, or speak TLS and HTTP/2.
+//! Tests with slow, numerous and half-closed clients, and with TLS and HTTP/2.
 
 use cluster_types::NamedId;
 use rustls::pki_types::ServerName;
@@ -49,7 +49,7 @@ async fn a_client_that_takes_nothing_holds_its_replica_back_and_is_given_up() {
     replica.hear().await;
     replica.say("HTTP/1.1 200 OK\n\n").await;
     let sent = timeout(FOR_EVER, tokio::io::copy(&mut tokio::io::repeat(0).take(100 << 20), &mut replica.0)).await.unwrap();
-    assert!(sent.is_err(), "100 MB found room");
+    assert!(sent.is_err(), "the router buffered 100 MB");
 }
 
 #[tokio::test]
@@ -102,7 +102,7 @@ async fn a_name_is_served_over_tls_when_it_has_a_certificate() {
     let mut replica = Wire::accept(&listener).await;
     let head = replica.head().await.unwrap();
     assert_eq!(["host", "cookie", "x-forwarded-proto"].map(|name| header(&head, name).unwrap()), ["a.b.x", "a=1; b=2", "https"]);
-    // An early answer does not end the upload.
+    // An early response does not end the upload.
     replica.answer("202 OK", "").await;
     assert_eq!(answer.await.unwrap().status(), 202);
     upload.send_data("rest".into(), true).unwrap();
@@ -134,7 +134,7 @@ async fn a_connection_goes_on_where_it_was_after_each_rest() {
     replica.answer("200 OK", "").await;
     client.hear().await;
     rest().await;
-    // Half a head lies in the buffer.
+    // A partial request is left in the buffer.
     client.say(&format!("{GET}PUT /sec")).await;
     replica.hear().await;
     replica.answer("200 OK", "").await;
@@ -142,7 +142,7 @@ async fn a_connection_goes_on_where_it_was_after_each_rest() {
     rest().await;
     client.say(&format!("ond HTTP/1.1\nHost: a\nContent-Length: {}\n\n", GET.len() + 3)).await;
     assert!(replica.head().await.unwrap().starts_with("PUT /second "));
-    // A body that comes after its answer is no request.
+    // A body that arrives after its response is not parsed as a request.
     replica.answer("202 OK", "").await;
     client.hear().await;
     rest().await;

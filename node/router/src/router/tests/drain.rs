@@ -1,4 +1,4 @@
-//! Ends that no client notices: of a replica, and of the router itself.
+//! Tests that draining a replica or retiring the router does not disrupt clients.
 
 use futures::{SinkExt as _, StreamExt as _};
 use tokio_tungstenite::tungstenite::Message;
@@ -21,7 +21,7 @@ async fn who_has_left_is_told_of_until_it_has_answered_all() {
     replica.say("k").await;
     assert_eq!(client.bytes(2).await.unwrap(), b"ok");
     bed.until_drained().await;
-    assert_eq!(replica.message().await, None, "no connection keeps it from stopping");
+    assert_eq!(replica.message().await, None, "no idle connection stays open to a drained replica");
 }
 
 #[tokio::test]
@@ -48,7 +48,8 @@ async fn a_websocket_goes_on_as_long_as_it_may_and_is_told_to_come_again() {
     let accept = async { tokio_tungstenite::accept_async(Wire::accept(&listener).await.0).await };
     let ((mut client, _), mut replica) =
         tokio::try_join!(tokio_tungstenite::client_async("ws://a/", bed.client("").await.0), accept).unwrap();
-    // It leaves and comes back, as when its daemon starts again; then it leaves with time enough.
+    // The replica leaves and returns, as when its daemon restarts. Then it leaves with a long drain
+    // timeout.
     for (route, replicas) in [("http://a,drain=0", [2]), ("http://a", [1]), ("http://a,drain=1h", [2])] {
         bed.serve("web", &[route], &replicas);
     }

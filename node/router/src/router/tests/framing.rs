@@ -1,4 +1,4 @@
-//! Whose a request is, and that a replica reads it as the router did.
+//! Tests of route matching, and that a replica parses each request in the same way as the router.
 
 use super::*;
 

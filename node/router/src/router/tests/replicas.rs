@@ -1,4 +1,4 @@
-//! Which replica is asked, and what is asked again.
+//! Tests of replica selection and retries.
 
 use cluster_types::{Canary, Ratio};
 
@@ -10,7 +10,7 @@ async fn an_order_takes_no_connection_that_its_server_may_be_closing() {
     let listener = bed.played("").await;
     let mut client = bed.client("").await;
     let mut connections = Vec::new();
-    // The server was never seen to bear twice this pause.
+    // The server has never been observed to keep a connection open for twice this idle time.
     for pause in [MOMENT, 10 * MOMENT] {
         sleep(pause).await;
         client.say(POST).await;
@@ -21,7 +21,7 @@ async fn an_order_takes_no_connection_that_its_server_may_be_closing() {
         connections.push(replica);
     }
     client.say(POST).await;
-    assert!(connections[1].hear().await.starts_with("POST"), "one that was used just now is safe");
+    assert!(connections[1].hear().await.starts_with("POST"), "a recently used connection is reused");
 }
 
 #[tokio::test]
@@ -62,7 +62,7 @@ async fn requests_wait_for_a_replica_but_not_all_and_not_in_vain() {
     assert_eq!(status(&bed.get("a", "").await), 503);
     bed.serve("web", &["http://a"], &[1, 2]);
     until(|| bed.router.traffic(&[]).iter().filter(|it| it.retries > 0).count() == 2).await;
-    assert!(client.is_silent().await, "they do not listen yet");
+    assert!(client.is_silent().await, "the replicas are not listening yet");
     bed.echo(2).await;
     assert_eq!(status(&client.hear().await), 200);
     let mut stopped = bed.service("web", &["http://a"], &[]);

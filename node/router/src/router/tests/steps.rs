@@ -1,4 +1,4 @@
-//! What the options of a route do.
+//! Tests of a route's middleware options.
 
 use std::io::Read as _;
 
@@ -20,7 +20,7 @@ async fn each_option_does_what_it_says() {
         ("rewrite=^/b/(.*) /$1/$1", "", 200, "GET /c/c?d ", "/b/c"),
         ("request-header=a-b: c,response-header=x-replica:", "a_b: lie\n", 200, "a-b: c", "lie"),
         ("response-header=a: b,deny=127.0.0.1,response-header=c: d", "", 403, "a: b", "c: d"),
-        ("allow=127.0.0.0/8", "", 200, "", "not open"),
+        ("allow=127.0.0.0/8", "", 200, "", "not allowed"),
         ("use=staff", "X-Forwarded-For: 10.0.0.1\n", 403, "", "x-replica"),
         ("use=gone", "", 503, "cluster why", "x-replica"),
         (ann, "Authorization: basic YW5uOnNlY3JldA==\n", 200, "", "www-authenticate"),
