@@ -1,15 +1,16 @@
-//! Who has which address: tasks that are placed and have not ended, and the addresses of services. Follows every event, so that finding a
-//! free address need not walk over all tasks, and so that apply can refuse one that is taken.
+//! An index of the IP addresses in use by services and by assigned tasks that have not terminated.
+//! It is updated on every event, so that finding a free address needs no scan of all tasks and
+//! apply can reject an address that is already in use.
 
 use std::net::Ipv4Addr;
 
 use cluster_types::{Event, Object, Service, ServiceId, Subnet, Task, TaskId, bug};
 use imbl::OrdMap;
 
-/// Whose an address is.
+/// The object that an address is allocated to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Holder {
-    /// A task that is placed and has not ended.
+    /// A task that is assigned to a node and has not terminated.
     Task(TaskId),
     /// A service.
     Service(ServiceId),
@@ -29,7 +30,8 @@ impl Addresses {
         self.0.range(subnet.range()).map(|(address, holder)| (*address, *holder))
     }
 
-    /// Takes an event in. What goes is given back before what comes is taken, so that a holder may keep its own.
+    /// Updates the index for an event. Old addresses are released before new ones are added, so
+    /// that an object can keep an address that it already has.
     pub(crate) fn follow(&mut self, event: &Event) {
         let before = event.before.as_ref().map(held).unwrap_or_default();
         let after = event.after().map(held).unwrap_or_default();
@@ -42,18 +44,18 @@ impl Addresses {
         self.0.extend(after);
     }
 
-    /// An object of a snapshot.
+    /// Adds the addresses of an object loaded from a snapshot.
     pub(crate) fn restore(&mut self, object: &Object) {
         self.0.extend(held(object));
     }
 
-    /// How many are in use.
+    /// Returns the number of addresses in use.
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
 }
 
-/// The addresses that an object holds.
+/// Returns the addresses allocated to an object.
 pub(crate) fn held(object: &Object) -> Vec<(Ipv4Addr, Holder)> {
     match object {
         Object::Task(task) => held_by_task(task),

@@ -1,7 +1,8 @@
-//! Applying a log entry: the one place where the state changes.
+//! Applies log entries. This is the only place where the state changes.
 //!
-//! What is checked here is what keeps the state sound whoever writes: ids and names taken once, versions as expected, references that
-//! exist, fields that only move forward. Whether a change is wise is judged before it is proposed, by `cluster-decide`.
+//! The checks here keep the state consistent regardless of the proposer: ids and names are unique,
+//! versions match, references exist, and monotonic fields never go backward. Policy checks happen
+//! in `cluster-decide`, before a change is proposed.
 
 use std::sync::Arc;
 
@@ -18,10 +19,11 @@ use crate::table::Stamp;
 use crate::{Applied, State};
 
 impl State {
-    /// Applies the entry at log index `index`. The same entries in the same order give the same state on every manager.
+    /// Applies the entry at log index `index`. The same entries in the same order produce the same
+    /// state on every manager.
     ///
-    /// An entry at or below [`State::index`] has been applied already: it changes nothing and has no outcomes. An atomic request that was
-    /// applied before gives its old outcomes and no events.
+    /// An entry at or below [`State::index`] has already been applied: it changes nothing and has
+    /// no outcomes. A duplicate of an atomic request returns the original outcomes and no events.
     pub fn apply(&mut self, index: u64, entry: &Entry) -> Applied {
         let stamp = Stamp { index: Version(index), at: entry.at };
         if stamp.index <= self.index {
@@ -47,7 +49,8 @@ impl State {
         (outcomes, events)
     }
 
-    /// All or nothing: the first rejection ends it, takes everything back and marks the other changes as aborted.
+    /// Applies all changes or none. The first rejection rolls the entry back and marks the other
+    /// changes as aborted.
     fn apply_together(&mut self, stamp: Stamp, entry: &Entry) -> (Outcomes, Vec<Event>) {
         let before = self.clone();
         let mut outcomes: Outcomes = vec![Ok(()); entry.changes.len()];
@@ -68,7 +71,8 @@ impl State {
         (outcomes, events)
     }
 
-    /// One change: an event, or none when all is as wanted already, or a rejection that left the state alone.
+    /// Applies one change and returns its event, or `None` if it was a no-op. A rejected change
+    /// leaves the state untouched.
     fn change(&mut self, stamp: Stamp, change: &Change) -> Result<Option<Event>, Rejection> {
         let event = match change {
             Change::Create(object) => self.create(stamp, object).map(Some),
@@ -152,7 +156,8 @@ impl State {
         }
     }
 
-    /// The revision may be taken when one entry makes, uses and removes the same service: no plan or user does that.
+    /// Validates a new service. Its revision can only exist already if one entry creates, uses and
+    /// removes the same service, which no plan or user request does.
     fn check_new_service(&self, service: &Service, stamp: Stamp) -> Result<(), Rejection> {
         let key = ObjectKey::Service(service.id);
         if self.revisions.get(service.id, stamp.index).is_some() {
@@ -168,7 +173,8 @@ impl State {
         }
     }
 
-    /// Who writes a spec must have seen the current one. What the cluster itself notes of a service meanwhile is no other wish.
+    /// Checks that the writer of a spec has seen the current spec. Status updates that the cluster
+    /// made in the meantime do not count as a conflict.
     fn check_spec_seen(&self, id: ServiceId, expected: Version) -> Result<(), Rejection> {
         let service = self.services.at_version(id, None)?;
         let (key, found) = (ObjectKey::Service(id), service.meta.version);
@@ -182,16 +188,16 @@ impl State {
             return Err(Rejection::Missing(ObjectKey::Service(task.service)));
         }
         if self.revisions.get(task.service, task.spec_version).is_none() {
-            return refuse("its service has no spec of that version any more");
+            return refuse("its service no longer has a spec with that version");
         }
         if let Some(node) = task.node.filter(|node| self.nodes.get(*node).is_none()) {
             return Err(Rejection::Missing(ObjectKey::Node(node)));
         }
         if task.status.state > TaskState::Assigned || (task.status.state == TaskState::Assigned && task.node.is_none()) {
-            return refuse("a new task is new or pending, or assigned when it has a node");
+            return refuse("a new task must be in state new or pending, or assigned if it has a node");
         }
         if !task.addresses.is_empty() && task.status.state != TaskState::Assigned {
-            return refuse("a task that is not placed has no addresses");
+            return refuse("an unassigned task cannot have addresses");
         }
         if let Some(node) = task.node {
             self.check_task_addresses(task.id, node, &task.addresses)?;
@@ -202,7 +208,7 @@ impl State {
             self.check_task_volumes(task, node)?;
         }
         if task.not_before.is_some() && task.desired != DesiredState::Ready {
-            return refuse("only a task of desired state ready has a time before which it may not start");
+            return refuse("only a task with desired state ready can have an earliest start time");
         }
         Ok(())
     }
@@ -230,7 +236,7 @@ impl State {
                 self.services.change(stamp, new.id, |service| service::respec(service, &new.spec, &new.author, stamp))
             }
             Object::Task(new) => {
-                let reason = "a task is changed step by step, never as a whole".to_owned();
+                let reason = "a task can only be changed by individual steps, not replaced as a whole".to_owned();
                 Err(Rejection::Refused { key: ObjectKey::Task(new.id), reason })
             }
             Object::Network(new) => {

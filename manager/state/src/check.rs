@@ -1,5 +1,5 @@
-//! The invariants that hold in every state, whatever was applied. Tests and the simulation call it after each entry, [`State::decode`] on
-//! what came from outside. Costs as much as a walk over everything.
+//! Checks the invariants that must hold in every state. Tests and the simulator run the check after
+//! each entry, and [`State::decode`] runs it on every decoded snapshot. It scans the entire state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,8 @@ use crate::stock::Stock;
 use crate::table::Table;
 
 impl State {
-    /// Every invariant that does not hold, in words. Empty is what it should be.
+    /// Returns a description of every violated invariant. The list is empty if the state is
+    /// consistent.
     #[must_use]
     pub fn check(&self) -> Vec<String> {
         let mut problems = Vec::new();
@@ -44,17 +45,17 @@ impl State {
         self.check_loans(&mut problems);
         self.check_generics(&mut problems);
         if !self.requests.is_sound() {
-            problems.push("the memory of requests does not fit together or is over its bound".to_owned());
+            problems.push("the request deduplication cache is inconsistent or exceeds its limit".to_owned());
         }
         if !self.departed.is_sound() {
-            problems.push("the memory of removed nodes does not fit together".to_owned());
+            problems.push("the list of removed nodes is inconsistent".to_owned());
         }
         problems
     }
 
     fn check_table<R: Record>(&self, table: &Table<R>, problems: &mut Vec<String>) {
         if table.rebuilt_index() != *table.index() {
-            problems.push(format!("an index differs from its rows: {:?}", table.index()));
+            problems.push(format!("an index does not match its rows: {:?}", table.index()));
         }
         let newer = table.rows().filter(|row| row.meta().version > self.index);
         problems.extend(newer.map(|row| format!("{} is newer than the state", R::key(row.id()))));
@@ -64,50 +65,50 @@ impl State {
         for service in self.services.rows() {
             let (id, name) = (service.id, &service.spec.name);
             if self.services.index().get(name) != Some(id) {
-                problems.push(format!("service {id}: its name `{name}` is another's too"));
+                problems.push(format!("service {id}: another service is also named `{name}`"));
             }
             if self.revisions.get(id, service.spec_version) != Some(&service.spec) {
-                problems.push(format!("service {id}: its spec is not its revision {}", service.spec_version.0));
+                problems.push(format!("service {id}: its spec does not match stored spec version {}", service.spec_version.0));
             }
             if service.spec_version > service.meta.version {
-                problems.push(format!("service {id}: its spec is newer than itself"));
+                problems.push(format!("service {id}: its spec version is newer than its object version"));
             }
             let numbers = service.history.iter().map(|revision| (revision.number, revision.spec_version));
             if !numbers.is_sorted_by(|one, other| one.0 < other.0 && one.1 < other.1) || service.history.len() > limits::REVISIONS {
-                problems.push(format!("service {id}: its history is not in order, or too long"));
+                problems.push(format!("service {id}: its history is out of order or too long"));
             }
             if service.history.last().map(|revision| revision.spec_version) != Some(service.spec_version) {
                 problems.push(format!("service {id}: its history does not end with its spec {}", service.spec_version.0));
             }
             let gone = service.history.iter().find(|revision| self.revisions.get(id, revision.spec_version).is_none());
-            problems.extend(gone.map(|revision| format!("service {id}: the spec of its revision {} is gone", revision.number)));
+            problems.extend(gone.map(|revision| format!("service {id}: the spec of revision {} is missing", revision.number)));
         }
     }
 
-    /// What is given once is found where it was given to: numbers of nodes and ingress ports.
+    /// Checks that node numbers and ingress ports are unique and indexed under their owners.
     fn check_keys(&self, problems: &mut Vec<String>) {
         for node in self.nodes.rows() {
             if node.number.is_some_and(|number| number == 0 || self.nodes.index().numbered(number) != Some(node.id)) {
-                problems.push(format!("node {}: its number is none, or another's too", node.id));
+                problems.push(format!("node {}: its number is 0 or is also used by another node", node.id));
             }
         }
         for service in self.services.rows() {
             let shared = |port: &&PublishedPort| self.services.index().publishing(port.published, port.protocol) != Some(service.id);
             let shared = service.endpoint.ports.iter().find(shared);
-            problems.extend(shared.map(|port| format!("service {}: its port {} is another's too", service.id, port.published)));
+            problems.extend(shared.map(|port| format!("service {}: port {} is also published by another service", service.id, port.published)));
         }
     }
 
     fn check_task(&self, task: &Task, problems: &mut Vec<String>) {
         let (id, state) = (task.id, task.status.state);
         if self.revisions.get(task.service, task.spec_version).is_none() {
-            problems.push(format!("task {id}: the spec it was made from is gone"));
+            problems.push(format!("task {id}: the spec it was created from is missing"));
         }
         if state >= TaskState::Assigned && task.node.is_none() {
-            problems.push(format!("task {id}: it is {state} without a node"));
+            problems.push(format!("task {id}: it is {state} but has no node"));
         }
         if task.not_before.is_some() && task.desired != DesiredState::Ready {
-            problems.push(format!("task {id}: it waits for a time though its desired state is {}", task.desired));
+            problems.push(format!("task {id}: it has an earliest start time, but its desired state is {}", task.desired));
         }
     }
 
@@ -115,31 +116,33 @@ impl State {
         let mut counted = Loads::default();
         self.tasks.rows().for_each(|task| counted.restore(task, &self.revisions));
         if counted != self.loads {
-            problems.push(format!("the loads of the nodes differ from their tasks: {:?}, not {counted:?}", self.loads));
+            problems.push(format!("the node usage index does not match the tasks: found {:?}, expected {counted:?}", self.loads));
         }
         let mut known = Stock::default();
         self.tasks.rows().for_each(|task| known.add(task, &self.revisions));
         if known != self.stock {
-            problems.push(format!("the images of the nodes differ from their tasks: {:?}, not {known:?}", self.stock));
+            problems.push(format!("the image locality index does not match the tasks: found {:?}, expected {known:?}", self.stock));
         }
     }
 
-    /// Subnets and blocks: no two networks share an address. A node that is gone keeps its blocks until its tasks are given up.
+    /// Checks that subnets do not overlap and that allocated blocks exist. A removed node keeps its
+    /// blocks until its tasks are abandoned, so block owners are not checked.
     fn check_networks(&self, problems: &mut Vec<String>) {
         let networks: Vec<_> = self.networks.rows().collect();
         for (place, network) in networks.iter().enumerate() {
             let id = network.id;
             let shared = networks[place + 1..].iter().find(|other| other.subnet.overlaps(network.subnet));
-            problems.extend(shared.map(|other| format!("network {id}: its subnet meets that of network {}", other.id)));
+            problems.extend(shared.map(|other| format!("network {id}: its subnet overlaps the subnet of network {}", other.id)));
             for number in network.blocks.keys() {
                 if network.block(*number).is_none() {
-                    problems.push(format!("network {id}: it has no block {number}"));
+                    problems.push(format!("network {id}: block {number} is out of range"));
                 }
             }
         }
     }
 
-    /// The allocator rebuilt from the objects is the one that is kept; no address is given twice, none outside of its owner's block.
+    /// Checks that the address index matches one rebuilt from the objects, that no address is
+    /// allocated twice, and that every task address is in a block of the task's node.
     fn check_addresses(&self, problems: &mut Vec<String>) {
         let mut counted = Addresses::default();
         let services = self.services.rows().map(|service| Object::Service(Arc::clone(service)));
@@ -150,34 +153,36 @@ impl State {
             counted.restore(&object);
         }
         if counted.len() != total {
-            problems.push(format!("{total} addresses are in use, but only {} different ones", counted.len()));
+            problems.push(format!("{total} addresses are in use, but only {} are distinct", counted.len()));
         }
         if counted != self.addresses {
-            problems.push("the addresses in use differ from those of tasks and services".to_owned());
+            problems.push("the address index does not match the addresses of tasks and services".to_owned());
         }
         for task in self.tasks.rows().filter(|task| task.holds_resources()) {
             let owner = task.node.map(BlockOwner::Node);
             let outside = task.addresses.iter().find(|has| self.owner(has.network, has.address) != owner);
-            problems.extend(outside.map(|has| format!("task {}: {} is not of a block of its node", task.id, has.address)));
+            problems.extend(outside.map(|has| format!("task {}: {} is not in an address block of its node", task.id, has.address)));
         }
     }
 
-    /// No task or service has an address of a block that is lent, and no node has borrowed more than it may.
+    /// Checks that no task or service has an address in a leased block, and that no node exceeds
+    /// its lease limit.
     fn check_loans(&self, problems: &mut Vec<String>) {
         for network in self.networks.rows() {
             let strays = network.names.keys().filter(|address| network.borrower(**address).is_none());
-            problems.extend(strays.map(|address| format!("{address} has names, though its block is not lent")));
+            problems.extend(strays.map(|address| format!("{address} has DNS names, but its block is not leased")));
             for (number, node, _) in network.loans() {
                 let used = network.block(number).and_then(|block| self.addresses.within(block).next());
-                problems.extend(used.map(|(address, _)| format!("{address} is given, though its block is lent")));
+                problems.extend(used.map(|(address, _)| format!("{address} is allocated, but its block is leased")));
                 if network.lent_to(node) > network.loan_limit() {
-                    problems.push(format!("node {node} has borrowed too much of network {}", network.id));
+                    problems.push(format!("node {node} has leased too many blocks of network {}", network.id));
                 }
             }
         }
     }
 
-    /// What is kept of generic resources is what the tasks say, and no instance is given twice.
+    /// Checks that the generic resource index matches the tasks and that no instance is allocated
+    /// twice.
     fn check_generics(&self, problems: &mut Vec<String>) {
         let mut counted = Generics::default();
         let mut total = 0;
@@ -187,14 +192,15 @@ impl State {
             counted.restore(&object);
         }
         if counted.len() != total {
-            problems.push(format!("{total} instances of generic resources are in use, but only {} different ones", counted.len()));
+            problems.push(format!("{total} generic resource instances are in use, but only {} are distinct", counted.len()));
         }
         if counted != self.generics {
-            problems.push("the generic resources in use differ from those of the tasks".to_owned());
+            problems.push("the generic resource index does not match the tasks".to_owned());
         }
     }
 
-    /// The holds are those that the objects give, and nothing is kept without one.
+    /// Checks that revision reference counts match the objects and that no unreferenced revision is
+    /// kept.
     fn check_revisions(&self, problems: &mut Vec<String>) {
         let mut counted = Revisions::default();
         self.revisions.iter().for_each(|(key, revision)| counted.add(*key, &revision.spec));
@@ -204,14 +210,14 @@ impl State {
         for ((service, version), revision) in self.revisions.iter() {
             let wanted = counted.get(&(*service, *version)).copied().unwrap_or(0);
             if revision.holds != wanted || wanted == 0 {
-                problems.push(format!("spec {} of service {service}: {} holds instead of {wanted}", version.0, revision.holds));
+                problems.push(format!("spec {} of service {service}: reference count is {}, expected {wanted}", version.0, revision.holds));
             }
         }
     }
 }
 
-/// No two objects have one name.
+/// Checks that names are unique.
 fn check_names<R: Unique + Record<Index = ByName<R>>>(table: &Table<R>, problems: &mut Vec<String>) {
     let shared = table.rows().filter(|row| table.index().get(&row.unique()) != Some(row.id()));
-    problems.extend(shared.map(|row| format!("{}: its name {:?} is another's too", R::key(row.id()), row.unique())));
+    problems.extend(shared.map(|row| format!("{}: another object is also named {:?}", R::key(row.id()), row.unique())));
 }

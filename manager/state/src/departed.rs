@@ -1,6 +1,7 @@
-//! The nodes that were removed: their ids do not come back while a certificate of theirs may still hold, whatever key or token is shown.
+//! Tombstones for removed nodes. A removed node's id cannot be reused while one of its certificates
+//! may still be valid, regardless of the key or token presented.
 //!
-//! Part of the snapshot; every manager forgets the same one at the same entry.
+//! The tombstones are part of the snapshot, so every manager drops each of them at the same entry.
 
 use std::time::Duration;
 
@@ -8,17 +9,18 @@ use cluster_types::{NodeId, Timestamp, limits};
 use imbl::{OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 
-/// How long a removed node is remembered: as long as a certificate may hold, and a month for those that are renewed late.
+/// How long a tombstone is kept: the maximum certificate lifetime, plus a month for certificates
+/// that are renewed late.
 const KEPT: Duration = limits::CERTIFICATE_MAX.saturating_add(Duration::from_secs(31 * 86_400));
 
-/// When a node was removed.
+/// A removed node and the time of its removal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Departure {
     pub(crate) node: NodeId,
     pub(crate) at: Timestamp,
 }
 
-/// The memory of removed nodes.
+/// The set of removed nodes.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Departed {
     nodes: OrdSet<NodeId>,
@@ -31,7 +33,7 @@ impl Departed {
         self.nodes.contains(&node)
     }
 
-    /// Remembers a node; forgets those whose last certificate has ended.
+    /// Records a removed node, and drops the nodes whose last certificate has expired.
     pub(crate) fn insert(&mut self, departure: Departure) {
         if self.nodes.insert(departure.node).is_none() {
             self.order.push_back(departure);
@@ -42,12 +44,12 @@ impl Departed {
         }
     }
 
-    /// Oldest first.
+    /// Iterates over the removed nodes, oldest first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Departure> {
         self.order.iter().copied()
     }
 
-    /// Whether both halves hold the same nodes.
+    /// Returns whether the set and the queue contain the same nodes.
     pub(crate) fn is_sound(&self) -> bool {
         self.order.len() == self.nodes.len() && self.iter().all(|departure| self.has(departure.node))
     }

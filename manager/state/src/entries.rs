@@ -1,25 +1,26 @@
-//! Cuts changes into log entries: by their number, and by the bytes that they take there. Used by whoever proposes changes that each stand
-//! for themselves: the leader's plans and what nodes report, and both in the simulator.
+//! Splits changes into log entries, limited by count and by encoded size. It is used for changes
+//! that are independent of each other: the leader's plans and node status reports, both in
+//! production and in the simulator.
 
 use cluster_types::limits::{CHANGES_PER_ENTRY, ENTRY_BYTES};
 use cluster_types::{Change, ObjectKey};
 
 use crate::stored::size;
 
-/// What an entry has beside its changes: the request, the time, the mode and the length of the list.
+/// The bytes reserved for an entry's other fields: request id, time, mode and list length.
 const ENVELOPE: usize = 256;
 
-/// Changes as entries, in their order.
+/// Changes grouped into entries, in their original order.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Entries {
     /// The changes of each entry.
     pub entries: Vec<Vec<Change>>,
-    /// Changes that no entry can hold. They alone are left out.
+    /// Changes that are too large for any entry. All other changes are in `entries`.
     pub too_large: Vec<Change>,
 }
 
 impl Entries {
-    /// Cuts the changes.
+    /// Splits the changes into entries.
     #[must_use]
     pub fn of(changes: Vec<Change>) -> Self {
         let (mut cut, mut room) = (Self::default(), 0);
@@ -43,7 +44,7 @@ impl Entries {
         cut
     }
 
-    /// The objects of the changes that no entry can hold.
+    /// Returns the object keys of the changes that are too large for an entry.
     pub fn refused(&self) -> impl Iterator<Item = ObjectKey> {
         self.too_large.iter().map(Change::key)
     }

@@ -1,7 +1,9 @@
-//! Who has which instance of a node's generic resources: tasks that are placed and have not ended. Follows every event, so that finding a
-//! free instance need not walk over the tasks of a node, and so that apply can refuse one that is taken.
+//! An index of the generic resource instances in use by assigned tasks that have not terminated. It
+//! is updated on every event, so that finding a free instance needs no scan of a node's tasks and
+//! apply can reject an instance that is already in use.
 //!
-//! Whether the node still has an instance is not judged here: a machine may lose one at any time, and enforce then takes the task away.
+//! This module does not check that the node still has an instance. A host can lose one at any time,
+//! and the enforce step then shuts the task down.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,24 +13,24 @@ use imbl::OrdMap;
 
 use crate::State;
 
-/// The instances of one node that are in use: by kind, then name, with the task that has each.
+/// The instances in use on one node: maps kind, then instance name, to the task that holds it.
 pub type Instances = BTreeMap<String, BTreeMap<String, TaskId>>;
 
 /// An instance: its node, kind and name.
 pub(crate) type Instance = (NodeId, String, String);
 
-/// All instances that are in use. Those of a node are shared with whoever looks at them: a pass that places one task reads those of every
-/// node, and changes those of one. Nothing empty is kept.
+/// All instances in use. Each node's map is shared with readers, because a pass that places one
+/// task reads the maps of all nodes but changes only one. Empty maps are removed.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Generics(OrdMap<NodeId, Arc<Instances>>);
 
 impl Generics {
-    /// What is in use, by node.
+    /// Iterates over the instances in use, by node.
     pub(crate) fn in_use(&self) -> impl Iterator<Item = (NodeId, &Arc<Instances>)> {
         self.0.iter().map(|(node, instances)| (*node, instances))
     }
 
-    /// Takes an event in. What goes is given back before what comes is taken.
+    /// Updates the index for an event. Old instances are released before new ones are added.
     pub(crate) fn follow(&mut self, event: &Event) {
         let before = event.before.as_ref().map(held).unwrap_or_default();
         let after = event.after().map(held).unwrap_or_default();
@@ -39,17 +41,17 @@ impl Generics {
         self.extend(after);
     }
 
-    /// An object of a snapshot.
+    /// Adds the instances of an object loaded from a snapshot.
     pub(crate) fn restore(&mut self, object: &Object) {
         self.extend(held(object));
     }
 
-    /// How many are in use.
+    /// Returns the number of instances in use.
     pub(crate) fn len(&self) -> usize {
         self.0.values().flat_map(|instances| instances.values()).map(BTreeMap::len).sum()
     }
 
-    /// The task that has an instance.
+    /// Returns the task that holds an instance.
     fn holder(&self, node: NodeId, kind: &str, name: &str) -> Option<TaskId> {
         self.0.get(&node)?.get(kind)?.get(name).copied()
     }
@@ -87,13 +89,14 @@ fn instances(grant: &GenericGrant) -> impl Iterator<Item = (&String, &String)> {
 }
 
 impl State {
-    /// Each instance that a task is given on a node is nobody else's, and is named once.
+    /// Checks that no instance granted to a task is listed twice or held by another task on the
+    /// node.
     pub(crate) fn check_task_generic(&self, id: TaskId, node: NodeId, grant: &GenericGrant) -> Result<(), Rejection> {
         let refuse = |reason: String| Err(Rejection::Refused { key: ObjectKey::Task(id), reason });
         for (kind, names) in grant {
             for (place, name) in names.iter().enumerate() {
                 if names[..place].contains(name) {
-                    return refuse(format!("{kind} {name} is named twice"));
+                    return refuse(format!("{kind} {name} is listed twice"));
                 }
                 let holder = self.generics.holder(node, kind, name);
                 if let Some(holder) = holder.filter(|holder| *holder != id) {
@@ -104,14 +107,14 @@ impl State {
         Ok(())
     }
 
-    /// A task that is made has instances only with its place.
+    /// Checks the instances of a new task. Only an assigned task may have any.
     pub(crate) fn check_new_task_generic(&self, task: &Task) -> Result<(), Rejection> {
         match task.node.filter(|_| task.status.state == TaskState::Assigned) {
             Some(node) => self.check_task_generic(task.id, node, &task.generic),
             None if task.generic.is_empty() => Ok(()),
             None => Err(Rejection::Refused {
                 key: ObjectKey::Task(task.id),
-                reason: "a task that is not placed has no generic resources".to_owned(),
+                reason: "an unassigned task cannot have generic resources".to_owned(),
             }),
         }
     }

@@ -1,4 +1,5 @@
-//! The secondary indexes: what objects are found by besides their id. Kept by the tables; never written by anybody else.
+//! Secondary indexes for looking up objects by keys other than their id. Only the tables update
+//! them.
 
 use std::fmt::Debug;
 use std::ops::{Bound, RangeBounds};
@@ -12,15 +13,15 @@ use crate::record::Record;
 
 /// A secondary index over the rows of one table.
 pub(crate) trait Index<R>: Clone + Default + PartialEq + Debug {
-    /// A row is in the table now.
+    /// Adds a row that was inserted into the table.
     fn insert(&mut self, row: &R);
-    /// A row is no longer in the table. It is the very row that was inserted.
+    /// Removes a row. `row` is identical to the row that was inserted.
     fn remove(&mut self, row: &R);
-    /// Whether a row that takes another's place is found by other keys. Most changes move nothing.
+    /// Returns whether an update changes the row's index keys. Most updates do not.
     fn moves(before: &R, after: &R) -> bool;
 }
 
-/// For kinds that are found by id alone.
+/// The index of kinds that are only looked up by id.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct NoIndex;
 
@@ -33,8 +34,8 @@ impl Index<Cluster> for NoIndex {
     }
 }
 
-/// Nodes by host name, which need not be unique, and by their number in the overlay, which is; and the few that are down or drained, which
-/// passes ask about at every turn.
+/// Indexes nodes by hostname (not unique) and by overlay node number (unique). Also tracks the few
+/// nodes that are down or drained, because passes query them constantly.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct NodeKeys {
     hostnames: OrdMap<String, OrdSet<NodeId>>,
@@ -44,27 +45,27 @@ pub(crate) struct NodeKeys {
 }
 
 impl NodeKeys {
-    /// The nodes with a host name, in the order of their ids.
+    /// Returns the nodes with a hostname, ordered by id.
     pub(crate) fn get(&self, hostname: &str) -> impl Iterator<Item = NodeId> {
         self.hostnames.get(hostname).into_iter().flatten().copied()
     }
 
-    /// The node with a number.
+    /// Returns the node with the given number.
     pub(crate) fn numbered(&self, number: u16) -> Option<NodeId> {
         self.numbers.get(&number).copied()
     }
 
-    /// The nodes that are called down.
+    /// Returns the nodes that are marked down.
     pub(crate) fn down(&self) -> impl Iterator<Item = NodeId> {
         self.down.iter().copied()
     }
 
-    /// Whether a node is being emptied.
+    /// Returns whether a node's availability is drain.
     pub(crate) fn is_drained(&self, node: NodeId) -> bool {
         self.drained.contains(&node)
     }
 
-    /// The numbers that are taken, in order.
+    /// Returns the node numbers in use, in order.
     pub(crate) fn numbers(&self) -> impl Iterator<Item = u16> {
         self.numbers.keys().copied()
     }
@@ -114,7 +115,7 @@ fn is_drained(node: &Node) -> bool {
     node.spec.availability == Availability::Drain
 }
 
-/// Services by name and by the ingress ports that they were given, which are unique; and those that take part in a network.
+/// Indexes services by name and by ingress port, both unique, and by attached network.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Names {
     names: OrdMap<String, ServiceId>,
@@ -123,17 +124,17 @@ pub(crate) struct Names {
 }
 
 impl Names {
-    /// The service with a name.
+    /// Returns the service with the given name.
     pub(crate) fn get(&self, name: &str) -> Option<ServiceId> {
         self.names.get(name).copied()
     }
 
-    /// The service with an ingress port.
+    /// Returns the service that publishes an ingress port.
     pub(crate) fn publishing(&self, port: u16, protocol: Protocol) -> Option<ServiceId> {
         self.ports.get(&(port, protocol)).copied()
     }
 
-    /// The services of a network, by id.
+    /// Returns the services attached to a network, ordered by id.
     pub(crate) fn in_network(&self, network: NetworkId) -> impl Iterator<Item = ServiceId> {
         let (first, last) = (ServiceId::from_bits(0), ServiceId::from_bits(u128::MAX));
         self.networks.range((network, first)..=(network, last)).map(|&(_, service)| service)
@@ -164,9 +165,9 @@ impl Index<Service> for Names {
     }
 }
 
-/// Objects that have a name which no other of their kind has.
+/// An object whose name is unique within its kind.
 pub(crate) trait Unique: Record {
-    /// The name, and what else keeps it apart from the names of other kinds.
+    /// The name, plus any qualifier that separates it from the names of other kinds.
     type Name: Ord + Clone + Debug;
 
     fn unique(&self) -> Self::Name;
@@ -199,12 +200,12 @@ impl<R: Unique> Default for ByName<R> {
 }
 
 impl<R: Unique> ByName<R> {
-    /// The object with a name.
+    /// Returns the id of the object with the given name.
     pub(crate) fn get(&self, name: &R::Name) -> Option<R::Id> {
         self.0.get(name).copied()
     }
 
-    /// Those whose names lie in a range, in order.
+    /// Returns the ids of the objects whose names are in a range, ordered by name.
     pub(crate) fn range(&self, names: impl RangeBounds<R::Name>) -> impl Iterator<Item = R::Id> {
         self.0.range(names).map(|(_, id)| *id)
     }
@@ -224,12 +225,14 @@ impl<R: Unique> Index<R> for ByName<R> {
     }
 }
 
-/// Tasks by service and slot, and by node; and the few that share another one's network, which every pass asks about.
+/// Indexes tasks by service and slot, and by node. Also tracks the few sidecar tasks, because every
+/// pass queries them.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Places {
     slots: OrdSet<(ServiceId, u64, TaskId)>,
     nodes: OrdSet<(NodeId, TaskId)>,
-    /// How many tasks each node has: every pass asks which nodes there are, and jumping through the tasks would cost it most of its time.
+    /// The number of tasks on each node. Every pass lists the nodes that have tasks, and skipping
+    /// through the task set for that would dominate its run time.
     counts: OrdMap<NodeId, u32>,
     sidecars: OrdSet<TaskId>,
 }
@@ -238,34 +241,35 @@ const FIRST: TaskId = TaskId::from_bits(0);
 const LAST: TaskId = TaskId::from_bits(u128::MAX);
 
 impl Places {
-    /// The tasks of a service, in the order of slots, then ids.
+    /// Returns the tasks of a service, ordered by slot and then by id.
     pub(crate) fn of_service(&self, service: ServiceId) -> impl Iterator<Item = TaskId> {
         self.slots.range((service, 0, FIRST)..=(service, u64::MAX, LAST)).map(|&(_, _, task)| task)
     }
 
-    /// The tasks of one slot of a service, in the order of their ids.
+    /// Returns the tasks in one slot of a service, ordered by id.
     pub(crate) fn of_slot(&self, service: ServiceId, slot: u64) -> impl Iterator<Item = TaskId> {
         self.slots.range((service, slot, FIRST)..=(service, slot, LAST)).map(|&(_, _, task)| task)
     }
 
-    /// The tasks on a node, in the order of their ids.
+    /// Returns the tasks on a node, ordered by id.
     pub(crate) fn on_node(&self, node: NodeId) -> impl Iterator<Item = TaskId> {
         self.nodes.range((node, FIRST)..=(node, LAST)).map(|&(_, task)| task)
     }
 
-    /// Every service that has a task, each once. Jumps from service to service.
+    /// Returns each service that has a task, once. Skips from service to service instead of
+    /// visiting every task.
     pub(crate) fn services(&self) -> impl Iterator<Item = ServiceId> {
         let first = self.slots.get_min().map(|(service, _, _)| *service);
         let beyond = |service: ServiceId| (Bound::Excluded((service, u64::MAX, LAST)), Bound::Unbounded);
         std::iter::successors(first, move |service| self.slots.range(beyond(*service)).next().map(|(service, _, _)| *service))
     }
 
-    /// The tasks that share another one's network.
+    /// Returns the tasks that share another task's network.
     pub(crate) fn sidecars(&self) -> impl Iterator<Item = TaskId> {
         self.sidecars.iter().copied()
     }
 
-    /// Every node that has a task, each once.
+    /// Returns each node that has a task, once.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.counts.keys().copied()
     }

@@ -1,8 +1,9 @@
-//! The replicated state: what every manager holds, the same at the same log index.
+//! The replicated cluster state. All managers have the same state at the same log index.
 //!
-//! [`State::apply`] is the only way to change it; a [`View`] is an immutable look at it that costs nothing to take and to keep. It decides
-//! nothing (that is `cluster-decide`) and reaches nothing: no clock, no I/O, no randomness, ordered iteration only. The Raft shell
-//! (`cluster-manager`) feeds it entries and snapshots; the deciders and the API read views.
+//! [`State::apply`] is the only way to change the state. A [`View`] is an immutable snapshot of it
+//! that is cheap to create and to keep. This crate makes no decisions (see `cluster-decide`) and is
+//! deterministic: it uses no clock, no I/O, no randomness and only ordered iteration. The Raft
+//! layer feeds it log entries and snapshots; the decision logic and the API read views.
 
 mod addresses;
 mod apply;

@@ -1,43 +1,45 @@
-//! What the tasks on each node have of it: how many they are, what they reserve, and ports of the host. Follows every event, so that a
-//! decider that places one task need not walk over all others.
+//! Tracks the task count, reserved resources and host ports in use on each node. It is updated on
+//! every event, so that the scheduler can place one task without scanning all others.
 
 use cluster_types::{Event, NodeId, Object, Protocol, Reservation, ServiceSpec, Task};
 use imbl::OrdMap;
 
 use crate::revisions::{RevisionKey, Revisions};
 
-/// What tasks take of a node: those placed there that have not ended.
+/// The resources used on a node by the tasks that are assigned to it and have not terminated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Load {
-    /// How many.
+    /// The number of tasks.
     pub tasks: u32,
-    /// What they reserve together.
+    /// The sum of their reservations.
     pub reserved: Reservation,
 }
 
-/// A port of a host.
+/// A host port and its protocol.
 type HostPort = (u16, Protocol);
 
-/// The loads of all nodes that have one.
+/// The usage of every node that has active tasks.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Loads {
     nodes: OrdMap<NodeId, Load>,
-    /// By how many tasks each port is held. Nothing here keeps it to one: the scheduler does.
+    /// The number of tasks that hold each port. The scheduler keeps this at one; it is not enforced
+    /// here.
     ports: OrdMap<(NodeId, HostPort), u32>,
 }
 
 impl Loads {
-    /// The nodes that have one, by id.
+    /// Iterates over the nodes that have active tasks, ordered by id.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (NodeId, Load)> {
         self.nodes.iter().map(|(node, load)| (*node, *load))
     }
 
-    /// The ports of hosts that are taken, by node.
+    /// Iterates over the host ports in use, ordered by node.
     pub(crate) fn ports(&self) -> impl Iterator<Item = (NodeId, HostPort)> {
         self.ports.keys().copied()
     }
 
-    /// Takes an event in. The revisions that its tasks name must still be there.
+    /// Updates the index for an event. The revisions that the event's tasks refer to must still
+    /// exist.
     pub(crate) fn follow(&mut self, event: &Event, revisions: &Revisions) {
         let after = event.after().and_then(held);
         let before = event.before.as_ref().and_then(held);
@@ -52,7 +54,7 @@ impl Loads {
         }
     }
 
-    /// A task of a snapshot.
+    /// Adds a task loaded from a snapshot.
     pub(crate) fn restore(&mut self, task: &Task, revisions: &Revisions) {
         if let Some((node, spec)) = held_by(task) {
             self.add(node, spec_of(spec, revisions));
@@ -97,7 +99,7 @@ fn held(object: &Object) -> Option<(NodeId, RevisionKey)> {
     object.task().and_then(held_by)
 }
 
-/// Where a task is and what it was made from, while it holds something.
+/// Returns a task's node and spec revision, if the task currently holds resources.
 fn held_by(task: &Task) -> Option<(NodeId, RevisionKey)> {
     let node = task.node.filter(|_| task.holds_resources())?;
     Some((node, (task.service, task.spec_version)))

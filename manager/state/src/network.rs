@@ -1,5 +1,6 @@
-//! Preconditions of everything that gives or takes addresses, blocks, ports and numbers: none is given twice, whoever proposes it.
-//! Called by [`crate::apply`] before a change; which one to give is for `cluster-decide`.
+//! Preconditions for allocating and releasing addresses, address blocks, ports and node numbers.
+//! They ensure that nothing is allocated twice, regardless of the proposer. [`crate::apply`] calls
+//! them before a change; `cluster-decide` chooses what to allocate.
 
 use std::net::Ipv4Addr;
 
@@ -17,38 +18,38 @@ fn refuse(key: ObjectKey, reason: impl Into<String>) -> Checked {
     Err(Rejection::Refused { key, reason: reason.into() })
 }
 
-/// A loan is made once, and within the network's limit.
+/// Checks that a lease has no block yet and that the node stays within the network's lease limit.
 fn check_loan(network: &Network, node: NodeId, owner: BlockOwner) -> Checked {
     let key = ObjectKey::Network(network.id);
     if network.blocks.values().any(|has| *has == owner) {
-        return refuse(key, "this loan has its block already");
+        return refuse(key, "this lease already has an address block");
     }
     if network.lent_to(node) >= network.loan_limit() {
-        return refuse(key, format!("a node may borrow no more than {} of its blocks", network.loan_limit()));
+        return refuse(key, format!("a node can lease at most {} of its address blocks", network.loan_limit()));
     }
     Ok(())
 }
 
 impl State {
-    /// Whose the block is that an address is in.
+    /// Returns the owner of the block that contains an address.
     pub(crate) fn owner(&self, network: NetworkId, address: Ipv4Addr) -> Option<BlockOwner> {
         let network = self.networks.get(network)?;
         network.blocks.get(&network.block_of(address)?).copied()
     }
 
-    /// A new network has a name and a subnet of its own.
+    /// Checks that a new network has a unique name and a subnet that overlaps no other.
     pub(crate) fn check_new_network(&self, network: &Network) -> Checked {
         let key = ObjectKey::Network(network.id);
         self.networks.check_name(network, &network.spec.name)?;
         match self.networks.rows().find(|other| other.id != network.id && other.subnet.overlaps(network.subnet)) {
             Some(other) => {
-                refuse(key, format!("its subnet {} meets {}, the subnet of network {}", network.subnet, other.subnet, other.spec.name))
+                refuse(key, format!("its subnet {} overlaps {}, the subnet of network {}", network.subnet, other.subnet, other.spec.name))
             }
             None => Ok(()),
         }
     }
 
-    /// A network goes when nothing uses it.
+    /// Checks that a network is unused and can be removed.
     pub(crate) fn check_unused_network(&self, id: NetworkId) -> Checked {
         let key = ObjectKey::Network(id);
         let network = self.networks.get(id).ok_or(Rejection::Missing(key))?;
@@ -56,19 +57,19 @@ impl State {
             return refuse(key, "the default network cannot be removed");
         }
         if let Some(service) = self.services.index().in_network(id).next().and_then(|service| self.services.get(service)) {
-            return refuse(key, format!("service {} uses it", service.spec.name));
+            return refuse(key, format!("it is in use by service {}", service.spec.name));
         }
         if let Some((_, node, _)) = network.loans().next() {
-            return refuse(key, format!("it has active endpoints: containers of no service{}", self.on_node(node)));
+            return refuse(key, format!("it has active endpoints: standalone containers{}", self.on_node(node)));
         }
         match self.addresses.within(network.subnet).next() {
-            Some((_, Holder::Task(task))) => refuse(key, format!("task {} has not ended yet{}", task.short(), self.whereabouts(task))),
-            Some((_, Holder::Service(service))) => refuse(key, format!("an address of service {} is not given back yet", service.short())),
+            Some((_, Holder::Task(task))) => refuse(key, format!("task {} has not stopped yet{}", task.short(), self.whereabouts(task))),
+            Some((_, Holder::Service(service))) => refuse(key, format!("an address of service {} has not been released yet", service.short())),
             None => Ok(()),
         }
     }
 
-    /// Where a task is, for people, and what to do when that does not answer.
+    /// Describes a task's node for an error message, with advice if the node is down.
     fn whereabouts(&self, task: TaskId) -> String {
         self.tasks.get(task).and_then(|task| task.node).map(|node| self.on_node(node)).unwrap_or_default()
     }
@@ -79,38 +80,38 @@ impl State {
         format!(" on node {}{advice}", node.description.hostname)
     }
 
-    /// A spec names networks that exist. The default one is made with the cluster.
+    /// Checks that the networks in a spec exist. The default network is created with the cluster.
     pub(crate) fn check_spec_networks(&self, spec: &ServiceSpec) -> Checked {
         let missing = spec.task.networks.iter().find(|attachment| self.networks.get(attachment.network).is_none());
         missing.map_or(Ok(()), |attachment| Err(Rejection::Missing(ObjectKey::Network(attachment.network))))
     }
 
-    /// The addresses of a task are nobody else's, each from a block of its node.
+    /// Checks that each address of a task is free and lies in a block of the task's node.
     pub(crate) fn check_task_addresses(&self, task: TaskId, node: NodeId, addresses: &[TaskAddress]) -> Checked {
         let key = ObjectKey::Task(task);
         for (place, has) in addresses.iter().enumerate() {
             if addresses[..place].contains(has) {
-                return refuse(key, format!("the address {} is given to it twice", has.address));
+                return refuse(key, format!("address {} is assigned to it twice", has.address));
             }
             if self.owner(has.network, has.address) != Some(BlockOwner::Node(node)) {
-                return refuse(key, format!("the address {} is of no block of node {node}", has.address));
+                return refuse(key, format!("address {} is not in an address block of node {node}", has.address));
             }
             if self.addresses.get(has.address).is_some_and(|holder| holder != Holder::Task(task)) && !bug!(AddressTwice) {
-                return refuse(key, format!("the address {} is taken", has.address));
+                return refuse(key, format!("address {} is already in use", has.address));
             }
         }
         Ok(())
     }
 
-    /// The addresses and ports of a service are nobody else's, each address from a block of services.
+    /// Checks that a service's VIPs and ports are free and that each VIP lies in a service block.
     pub(crate) fn check_endpoint(&self, service: ServiceId, endpoint: &Endpoint) -> Checked {
         let key = ObjectKey::Service(service);
         for (network, vip) in &endpoint.vips {
             if self.owner(*network, *vip) != Some(BlockOwner::Services) {
-                return refuse(key, format!("the address {vip} is of no block of services"));
+                return refuse(key, format!("address {vip} is not in a service address block"));
             }
             if self.addresses.get(*vip).is_some_and(|holder| holder != Holder::Service(service)) {
-                return refuse(key, format!("the address {vip} is taken"));
+                return refuse(key, format!("address {vip} is already in use"));
             }
         }
         let taken = endpoint.ports.iter().find_map(|port| {
@@ -120,34 +121,35 @@ impl State {
         taken.map_or(Ok(()), |port| refuse(key, format!("port {port} is published by another service")))
     }
 
-    /// A node's number is given once.
+    /// Checks that a node number is not used by another node.
     pub(crate) fn check_number(&self, node: NodeId, step: &NodeStep) -> Checked {
         let NodeStep::Number(number) = step else { return Ok(()) };
         match self.nodes.index().numbered(*number) {
             Some(holder) if holder != node && !bug!(NumberTwice) => {
-                refuse(ObjectKey::Node(node), format!("the number {number} is taken by node {holder}"))
+                refuse(ObjectKey::Node(node), format!("node number {number} is already in use by node {holder}"))
             }
             Some(_) | None => Ok(()),
         }
     }
 
-    /// A block is claimed for a node that exists, and released when no address of it is in use.
+    /// Checks that a block is claimed only for an existing node, and released only when none of its
+    /// addresses is in use.
     pub(crate) fn check_block(&self, id: NetworkId, step: &NetworkStep) -> Checked {
         let key = ObjectKey::Network(id);
         let network = self.networks.get(id).ok_or(Rejection::Missing(key))?;
         match step {
-            NetworkStep::Claim(number, _) if network.block(*number).is_none() => refuse(key, format!("it has no block {number}")),
+            NetworkStep::Claim(number, _) if network.block(*number).is_none() => refuse(key, format!("it has no address block {number}")),
             NetworkStep::Claim(_, BlockOwner::Node(node) | BlockOwner::Lent { node, .. }) if self.nodes.get(*node).is_none() => {
                 Err(Rejection::Missing(ObjectKey::Node(*node)))
             }
             NetworkStep::Claim(_, owner @ BlockOwner::Lent { node, .. }) => check_loan(network, *node, *owner),
             NetworkStep::Claim(..) | NetworkStep::TakeBack(..) | NetworkStep::Names(..) => Ok(()),
             NetworkStep::Release(number) if network.loans().any(|(lent, node, _)| lent == *number && self.nodes.get(node).is_some()) => {
-                refuse(key, format!("block {number} is lent"))
+                refuse(key, format!("address block {number} is leased"))
             }
             NetworkStep::Release(number) => {
                 let used = network.block(*number).and_then(|block| self.addresses.within(block).next());
-                used.map_or(Ok(()), |(address, _)| refuse(key, format!("block {number} is in use: {address}")))
+                used.map_or(Ok(()), |(address, _)| refuse(key, format!("address block {number} is in use: {address}")))
             }
         }
     }

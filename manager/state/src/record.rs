@@ -1,6 +1,6 @@
-//! What a kind of object must say of itself to live in a [`Table`](crate::table::Table).
+//! The trait that an object kind must implement to be stored in a [`Table`](crate::table::Table).
 //!
-//! A new kind costs one `impl Record` here and one index in [`crate::index`].
+//! A new kind needs one `impl Record` here and one index in [`crate::index`].
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use crate::index::{ByName, Index, Names, NoIndex, NodeKeys, Places};
 
 /// An object that a table can hold.
 pub(crate) trait Record: Clone + PartialEq + Debug {
-    /// Its id.
+    /// The id type.
     type Id: Copy + Ord + Debug;
-    /// What else it is found by.
+    /// The secondary index.
     type Index: Index<Self>;
 
     fn id(&self) -> Self::Id;

@@ -1,19 +1,22 @@
-//! The outcomes of the last atomic requests, so that one proposed twice (its first answer was lost) is applied once.
+//! Deduplicates atomic requests. The outcomes of recent requests are cached, so that a request that
+//! is proposed again after a lost response is applied only once.
 //!
-//! Bounded, first in first out, and part of the snapshot: every manager forgets the same request at the same index.
+//! The cache is a bounded FIFO and is part of the snapshot, so every manager evicts the same
+//! request at the same index.
 
 use std::sync::Arc;
 
 use cluster_types::{Rejection, RequestId};
 use imbl::{OrdMap, Vector};
 
-/// Requests whose outcomes are kept. A proposal is retried for seconds, not for ten thousand further requests.
+/// The number of requests whose outcomes are cached. A proposal is retried for only a few seconds,
+/// far less time than 10,000 further requests take.
 pub const REQUESTS_KEPT: usize = 10_000;
 
-/// What became of each change of an entry.
+/// The result of each change in an entry.
 pub(crate) type Outcomes = Vec<Result<(), Rejection>>;
 
-/// The memory of requests.
+/// The outcomes of recent requests, by request id.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Requests {
     outcomes: OrdMap<RequestId, Arc<Outcomes>>,
@@ -25,7 +28,7 @@ impl Requests {
         self.outcomes.get(&request).map(|outcomes| &**outcomes)
     }
 
-    /// Remembers a request that is not yet known; forgets the oldest beyond the bound.
+    /// Records a new request, and evicts the oldest ones if the cache is over capacity.
     pub(crate) fn insert(&mut self, request: RequestId, outcomes: Arc<Outcomes>) {
         if self.outcomes.insert(request, outcomes).is_none() {
             self.order.push_back(request);
@@ -37,12 +40,12 @@ impl Requests {
         }
     }
 
-    /// Oldest first.
+    /// Iterates over the requests, oldest first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (RequestId, &Arc<Outcomes>)> {
         self.order.iter().filter_map(|request| Some((*request, self.outcomes.get(request)?)))
     }
 
-    /// Whether both halves hold the same requests, within the bound.
+    /// Returns whether the map and the queue contain the same requests and are within capacity.
     pub(crate) fn is_sound(&self) -> bool {
         self.order.len() <= REQUESTS_KEPT && self.order.len() == self.outcomes.len() && self.iter().count() == self.order.len()
     }

@@ -1,17 +1,18 @@
-//! The specs that services have or had: by service and version, each once.
+//! Stores the current and past specs of services, once per service and spec version.
 //!
-//! A revision is kept while something names it: the history of its service, or a task that was made from it. Every applied
-//! event moves these holds, so the same log drops the same revision at the same index everywhere.
+//! Revisions are reference counted: one is kept while its service's history or a task created from
+//! it refers to it. The counts are updated on every applied event, so all managers drop the same
+//! revision at the same index.
 
 use std::sync::Arc;
 
 use cluster_types::{Event, Object, ServiceId, ServiceSpec, Version};
 use imbl::OrdMap;
 
-/// Names one revision.
+/// Identifies a revision.
 pub(crate) type RevisionKey = (ServiceId, Version);
 
-/// A spec and how many objects name it.
+/// A spec and its reference count.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Revision {
     pub(crate) spec: Arc<ServiceSpec>,
@@ -31,13 +32,15 @@ impl Revisions {
         self.0.iter()
     }
 
-    /// Moves the holds that an event makes and ends. New holds first, so that a revision that merely changes hands stays.
+    /// Updates the reference counts for an event. New references are added first, so that a
+    /// revision that is referenced both before and after the event is not dropped.
     pub(crate) fn follow(&mut self, event: &Event) {
         event.after().into_iter().for_each(|after| self.hold(after));
         event.before.iter().flat_map(held).for_each(|key| self.release(key));
     }
 
-    /// An object names its revisions now; a service brings its current one with it.
+    /// Adds a reference to each revision that an object refers to. For a service, also stores its
+    /// current spec.
     pub(crate) fn hold(&mut self, object: &Object) {
         if let Some(service) = object.service() {
             self.add((service.id, service.spec_version), &service.spec);
@@ -49,7 +52,7 @@ impl Revisions {
         }
     }
 
-    /// Puts a spec without any hold, unless it is there.
+    /// Stores a spec with no references, unless it is already stored.
     pub(crate) fn add(&mut self, key: RevisionKey, spec: &Arc<ServiceSpec>) {
         if !self.0.contains_key(&key) {
             self.0.insert(key, Revision { spec: Arc::clone(spec), holds: 0 });
@@ -65,7 +68,7 @@ impl Revisions {
     }
 }
 
-/// The revisions that an object names.
+/// Returns the revisions that an object refers to.
 fn held(object: &Object) -> Vec<RevisionKey> {
     match object {
         Object::Service(service) => service.history.iter().map(|revision| (service.id, revision.spec_version)).collect(),

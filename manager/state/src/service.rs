@@ -1,8 +1,9 @@
-//! The steps of a service, and its history of specs. Called by [`crate::apply`] on a copy of the object; an error is the reason of the
-//! rejection.
+//! Applies service steps and maintains a service's spec history. [`crate::apply`] calls these
+//! functions on a copy of the object; an error is the reason for the rejection.
 //!
-//! Any difference moves the spec version, a mere change of the replicas too: the rollout compares task templates, so tasks of an older
-//! version with the same template stay. Scaling is no revision, though: nobody goes back to a number of tasks.
+//! Every spec change bumps the spec version, even if only the replica count changes. That does not
+//! replace any tasks, because the rollout compares task templates. Scaling does not create a
+//! revision, because a replica count is never rolled back.
 
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use crate::revisions::Revisions;
 use crate::table::Stamp;
 use crate::values::renewed;
 
-/// One step of a service. `revisions` has the specs that it can go back to.
+/// Applies one step to a service. `revisions` provides the specs that it can be rolled back to.
 pub(crate) fn step(service: &mut Service, step: &ServiceStep, revisions: &Revisions, stamp: Stamp) -> Result<(), String> {
     match step {
         ServiceStep::Update(status) => {
@@ -27,7 +28,7 @@ pub(crate) fn step(service: &mut Service, step: &ServiceStep, revisions: &Revisi
             is_current(service, *from)?;
             let spec = revisions.get(service.id, *to).ok_or_else(|| format!("spec version {} is not in its history", to.0))?;
             roll_back(service, *to, &Arc::clone(spec), author, stamp)?;
-            // A job has no update: the spec that comes back begins another run.
+            // Jobs have no rolling update: the restored spec starts a new run.
             service.update = service.update.take().filter(|_| !service.spec.mode.is_job());
         }
         ServiceStep::Renew { object, number, author } => {
@@ -51,19 +52,20 @@ fn is_current(service: &Service, version: Version) -> Result<(), String> {
     if version == service.spec_version {
         return Ok(());
     }
-    Err(format!("the update to spec version {} is out of date: {} is current", version.0, service.spec_version.0))
+    Err(format!("the update to spec version {} is out of date: the current version is {}", version.0, service.spec_version.0))
 }
 
-/// What a user told the update holds: a rollout that had not seen it yet looks again.
+/// Rejects a status that was computed before the latest pause, resume or promote action. The action
+/// takes precedence, and the rollout must re-evaluate.
 fn has_seen(service: &Service, status: &UpdateStatus) -> Result<(), String> {
     let steered = service.update.as_ref().map_or(Version::default(), |update| update.steered);
     if status.steered == steered {
         return Ok(());
     }
-    Err(format!("the update was steered at {}, and this status has seen {}", steered.0, status.steered.0))
+    Err(format!("the update was paused, resumed or promoted at index {}, but this status is based on index {}", steered.0, status.steered.0))
 }
 
-/// Another spec of a service, by its author. The same spec again changes nothing.
+/// Replaces the spec of a service. An identical spec is a no-op.
 pub(crate) fn respec(service: &mut Service, spec: &Arc<ServiceSpec>, author: &Author, stamp: Stamp) -> Result<(), String> {
     if spec.name != service.spec.name {
         return Err(format!("the name cannot change from `{}` to `{}`", service.spec.name, spec.name));
@@ -78,7 +80,8 @@ pub(crate) fn respec(service: &mut Service, spec: &Arc<ServiceSpec>, author: &Au
     }
 }
 
-/// The current revision goes on with another number of tasks, and so do its update and its run: what names its spec names the new one.
+/// Changes the task count within the current revision. A running update or job run continues, and
+/// its references to the old spec version are moved to the new one.
 fn scale(service: &mut Service, spec: &Arc<ServiceSpec>, scaling: Scaling, stamp: Stamp) -> Result<(), String> {
     let before = service.spec_version;
     is_new(before, stamp)?;
@@ -97,10 +100,10 @@ fn scale(service: &mut Service, spec: &Arc<ServiceSpec>, scaling: Scaling, stamp
 }
 
 fn is_new(version: Version, stamp: Stamp) -> Result<(), String> {
-    if version == stamp.index { Err("its spec has been written by this very entry".to_owned()) } else { Ok(()) }
+    if version == stamp.index { Err("its spec was already changed by this log entry".to_owned()) } else { Ok(()) }
 }
 
-/// The first entry of a new service's history.
+/// Returns the initial history of a new service.
 pub(crate) fn first_revision(author: &Author, stamp: Stamp) -> Vec<Revision> {
     vec![Revision { number: 1, spec_version: stamp.index, at: stamp.at, author: author.clone(), restores: None, scaled: None }]
 }
@@ -117,14 +120,14 @@ fn revise(service: &mut Service, spec: &Arc<ServiceSpec>, author: &Author, resto
     Ok(())
 }
 
-/// The number of tasks is not taken back: scaling and rolling back are different wishes. The rollback goes by the config of the spec that
-/// it leaves.
+/// Restores an earlier spec but keeps the current replica count, because scaling is independent of
+/// rollbacks. The rollback uses the rollback config of the spec that it replaces.
 fn roll_back(service: &mut Service, to: Version, spec: &Arc<ServiceSpec>, author: &Author, stamp: Stamp) -> Result<(), String> {
     let restores = service.history.iter().find(|revision| revision.spec_version == to).map(|revision| revision.number);
     let restores = restores.ok_or_else(|| format!("spec version {} is not in its history", to.0))?;
     let spec = Arc::new(ServiceSpec { mode: service.spec.mode, ..ServiceSpec::clone(spec) });
     if spec == service.spec {
-        return Err(format!("it is as revision {restores} was already"));
+        return Err(format!("its spec already matches revision {restores}"));
     }
     let (left, config) = (service.spec_version, service.spec.rollback);
     revise(service, &spec, author, Some(restores), stamp)?;
@@ -150,7 +153,7 @@ fn steer_update(service: &mut Service, steer: Steer, stamp: Stamp) -> Result<(),
     use UpdateState::{Canary, Paused, RollbackPaused, RollbackStarted, Updating};
     let current = service.spec_version;
     let Some(update) = service.update.as_mut().filter(|update| update.target == current) else {
-        return Err("there is no update to its spec".to_owned());
+        return Err("its current spec has no update".to_owned());
     };
     let state = match (steer, update.state) {
         (Steer::Pause, Updating | Canary) => Paused,
@@ -178,10 +181,11 @@ fn steer_update(service: &mut Service, steer: Steer, stamp: Stamp) -> Result<(),
     Ok(())
 }
 
-/// A verdict steers as a user does: a status of the rollout that has not seen it is refused.
+/// Records the verdict of a canary analysis. As with a user's action, rollout statuses computed
+/// before the verdict are rejected.
 fn judge(service: &mut Service, verdict: &str, promotes: bool, stamp: Stamp) -> Result<(), String> {
     if !service.awaits_verdict() {
-        return Err("no canaries wait for a verdict".to_owned());
+        return Err("no canaries are waiting for analysis".to_owned());
     }
     if promotes {
         steer_update(service, Steer::Promote, stamp)?;
@@ -192,15 +196,16 @@ fn judge(service: &mut Service, verdict: &str, promotes: bool, stamp: Stamp) -> 
     Ok(())
 }
 
-/// A run goes forward only: what is settled stays settled, for the tasks that say so may be gone already.
+/// Checks that a job's status only moves forward. Settled work must stay settled, because the tasks
+/// that prove it may already have been removed.
 fn job_goes_on(service: &Service, job: &JobStatus) -> Result<(), String> {
     let found = service.job.clone().unwrap_or_default();
     if job.iteration < found.iteration {
-        return Err(format!("run {} has begun and never goes back to {}", found.iteration, job.iteration));
+        return Err(format!("run {} has already started; cannot go back to run {}", found.iteration, job.iteration));
     }
     let settled = |job: &JobStatus| job.settled.count_to(u64::MAX);
     if job.iteration == found.iteration && (settled(job) < settled(&found) || (job.ended.is_none() && found.ended.is_some())) {
-        return Err(format!("more of run {} is done than that says", found.iteration));
+        return Err(format!("run {} has already progressed further than this status reports", found.iteration));
     }
     Ok(())
 }

@@ -1,7 +1,8 @@
-//! Snapshots: the whole state as bytes, and back.
+//! Encodes the entire state as a snapshot, and decodes it.
 //!
-//! One byte of format version, four bytes CRC-32C of the rest (little endian), then the state as [`crate::stored`] writes it. Each spec is
-//! written once, as a revision; services are written without theirs. The same state always gives the same bytes.
+//! A snapshot consists of a one-byte format version, a little-endian CRC-32C of the body, and the
+//! body in the encoding of [`crate::codec`]. Each spec is written once, as a revision, and services
+//! are written without their spec. The encoding is deterministic.
 
 use std::sync::Arc;
 
@@ -15,39 +16,41 @@ use crate::departed::Departure;
 use crate::requests::Outcomes;
 use crate::{State, stored};
 
-/// The formats that are written and read. The second one has named objects: builds that only know the first would leave them out.
+/// The supported snapshot formats. The second is used if the state has named objects, which
+/// versions that only support the first would drop.
 const FORMAT: u8 = 3;
-const WITH_NAMED: u8 = 4;
+const FORMAT_WITH_NAMED: u8 = 4;
 const HEADER: usize = 5;
 
-/// Why bytes are not a snapshot.
+/// An error from decoding a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
-    /// There is not even a header.
-    #[error("the snapshot ends after {0} bytes; it was cut off: get it again from another manager")]
+    /// The data is shorter than the header.
+    #[error("the snapshot is truncated after {0} bytes; fetch it again from another manager")]
     Short(usize),
-    /// It is of another format.
+    /// The format version is not supported.
     #[error(
-        "the snapshot has format {0}, this version reads formats up to {WITH_NAMED}: use the version of cluster that wrote it, or a newer one"
+        "the snapshot has format {0}, but this version only supports formats up to \
+         {FORMAT_WITH_NAMED}; use the version of cluster that wrote it, or a newer one"
     )]
     Format(u8),
-    /// A bit fell over, or something is missing.
-    #[error("the snapshot's checksum is {found:08x}, not {expected:08x}: it is damaged; get it again from another manager")]
+    /// The data is corrupt or incomplete.
+    #[error("the snapshot is corrupt (checksum {found:08x}, expected {expected:08x}); fetch it again from another manager")]
     Checksum {
-        /// What the header says.
+        /// The checksum in the header.
         expected: u32,
-        /// What the bytes give.
+        /// The checksum computed from the body.
         found: u32,
     },
-    /// The checksum is right, and yet it cannot be read.
-    #[error("the snapshot cannot be read: {0}; another version of cluster may have written it")]
+    /// The checksum matches, but the body cannot be deserialized.
+    #[error("failed to decode the snapshot: {0}; it may have been written by another version of cluster")]
     Content(#[from] rmp_serde::decode::Error),
-    /// It can be read, but does not fit together.
-    #[error("the snapshot contradicts itself: {0}")]
+    /// The decoded state violates an invariant.
+    #[error("the snapshot is inconsistent: {0}")]
     Unsound(String),
 }
 
-/// What is written.
+/// The serialized form of the state.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Saved {
@@ -74,7 +77,7 @@ struct SavedRevision {
     spec: Arc<ServiceSpec>,
 }
 
-/// A service without its spec, which is among the revisions.
+/// A service without its spec, which is stored with the revisions.
 #[derive(Serialize, Deserialize)]
 struct SavedService {
     meta: Meta,
@@ -96,21 +99,22 @@ struct SavedRequest {
 }
 
 impl State {
-    /// The state as a snapshot.
+    /// Encodes the state as a snapshot.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![self.snapshot_format(), 0, 0, 0, 0];
-        #[expect(clippy::expect_used, reason = "writing plain data to memory has no way to fail; the property tests write every kind")]
-        stored::write(&mut bytes, &self.saved()).expect("plain data is written to memory");
+        #[expect(clippy::expect_used, reason = "serializing plain data to memory cannot fail; the property tests cover every kind")]
+        stored::write(&mut bytes, &self.saved()).expect("serializing to memory cannot fail");
         let checksum = crc32c::crc32c(&bytes[HEADER..]);
         bytes[1..HEADER].copy_from_slice(&checksum.to_le_bytes());
         bytes
     }
 
-    /// The state of a snapshot. Never panics, whatever the bytes; what it gives back passes [`State::check`].
+    /// Decodes a snapshot. Never panics on any input, and the returned state passes
+    /// [`State::check`].
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let [format, c0, c1, c2, c3, content @ ..] = bytes else { return Err(DecodeError::Short(bytes.len())) };
-        if !matches!(*format, FORMAT | WITH_NAMED) {
+        if !matches!(*format, FORMAT | FORMAT_WITH_NAMED) {
             return Err(DecodeError::Format(*format));
         }
         let (expected, found) = (u32::from_le_bytes([*c0, *c1, *c2, *c3]), crc32c::crc32c(content));
@@ -119,7 +123,7 @@ impl State {
         }
         let state = Self::restore(stored::read(content)?)?;
         if *format != state.snapshot_format() {
-            return Err(DecodeError::Unsound("it is of another format than it says".to_owned()));
+            return Err(DecodeError::Unsound("its content does not match the format in its header".to_owned()));
         }
         match state.check().into_iter().next() {
             None => Ok(state),
@@ -127,15 +131,15 @@ impl State {
         }
     }
 
-    /// A number that two states share when they hold the same; different states share it by accident only (64 bits, FNV-1a of the
-    /// snapshot). Costs as much as a snapshot.
+    /// Returns the 64-bit FNV-1a hash of the snapshot, for comparing states. This is as expensive
+    /// as taking a snapshot.
     #[must_use]
     pub fn hash(&self) -> u64 {
         self.encode().iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3))
     }
 
     fn snapshot_format(&self) -> u8 {
-        if self.named.len() == 0 { FORMAT } else { WITH_NAMED }
+        if self.named.len() == 0 { FORMAT } else { FORMAT_WITH_NAMED }
     }
 
     fn saved(&self) -> Saved {
@@ -144,8 +148,8 @@ impl State {
             version,
             spec: Arc::clone(&revision.spec),
         };
-        // All fields are named here, so that none is forgotten: what is not written is gone after a restart. Those without a name follow from
-        // the others.
+        // Destructure exhaustively, so that a new field cannot be left out and lost on restart. The
+        // ignored fields are indexes that are rebuilt from the others.
         let Self {
             index,
             time,
@@ -221,7 +225,7 @@ impl SavedService {
     }
 }
 
-/// No id comes twice.
+/// Fails if inserting a row replaced another row with the same id.
 fn once<R>(before: Option<R>) -> Result<(), DecodeError> {
-    before.map_or(Ok(()), |_| Err(DecodeError::Unsound("an object is in it twice".to_owned())))
+    before.map_or(Ok(()), |_| Err(DecodeError::Unsound("it contains a duplicate object".to_owned())))
 }

@@ -1,4 +1,4 @@
-//! The state itself and what applying an entry gives back. How entries change it is in [`crate::apply`].
+//! The [`State`] type and the result of applying an entry. The apply logic is in [`crate::apply`].
 
 use cluster_types::{Cluster, Event, Named, Network, Node, Rejection, Service, Task, Timestamp, Version};
 
@@ -12,7 +12,7 @@ use crate::revisions::Revisions;
 use crate::stock::Stock;
 use crate::table::Table;
 
-/// Everything that the managers replicate. A clone is cheap: both share what neither changes.
+/// All data that the managers replicate. Cloning is cheap, because unchanged data is shared.
 #[derive(Debug, Clone, Default)]
 pub struct State {
     pub(crate) index: Version,
@@ -32,33 +32,33 @@ pub struct State {
     pub(crate) departed: Departed,
 }
 
-/// What applying one entry did.
+/// The result of applying one entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
     /// The entry's log index.
     pub index: Version,
-    /// When it was proposed.
+    /// The time at which the entry was proposed.
     pub at: Timestamp,
-    /// What became of each change, in their order.
+    /// The result of each change, in order.
     pub outcomes: Vec<Result<(), Rejection>>,
-    /// What changed, in order. An object changed twice has two events.
+    /// The resulting events, in order. An object that changed twice has two events.
     pub events: Vec<Event>,
 }
 
 impl State {
-    /// The state before the first entry.
+    /// Creates the empty state that precedes the first entry.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// An immutable look at the state as it is now.
+    /// Returns an immutable view of the current state.
     #[must_use]
     pub fn view(&self) -> View {
         View::of(self.clone())
     }
 
-    /// Log index of the last applied entry; 0 before the first.
+    /// Returns the log index of the last applied entry, or 0 if there is none.
     #[must_use]
     pub fn index(&self) -> Version {
         self.index

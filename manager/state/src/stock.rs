@@ -1,31 +1,35 @@
-//! Which nodes have which images, as far as tasks show it: one that got as far as having its container vouches for its image until its
-//! record goes. Follows every event, so that the scheduler need not walk over all tasks.
+//! Tracks which nodes have which images, inferred from tasks. Once a task has a container, its node
+//! is assumed to have the image until the task is removed. The index is updated on every event, so
+//! that the scheduler does not have to scan all tasks.
 //!
-//! It is a guess, good enough to choose between equal nodes: a node may have removed an image since.
+//! This is a heuristic for breaking ties between nodes: a node may have removed the image since.
 
 use cluster_types::{Event, NodeId, Object, Task, TaskState};
 use imbl::OrdMap;
 
 use crate::revisions::Revisions;
 
-/// The first half of a digest: enough to tell images apart.
+/// The first half of a digest, which is enough to distinguish images.
 type ImageKey = u128;
 
-/// By how many tasks it is known that a node has an image.
+/// The number of tasks that show that a node has an image.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Stock(OrdMap<(ImageKey, NodeId), u32>);
 
 impl Stock {
-    /// The nodes that have an image, by id. None of one that is not pinned to a digest: it may be another one on each node.
+    /// Returns the nodes that have an image, ordered by id. Returns none if the reference has no
+    /// digest, because a tag may resolve to a different image on each node.
     pub(crate) fn with(&self, image: &str) -> impl Iterator<Item = NodeId> {
         let first = |key: ImageKey| (key, NodeId::from_bits(0))..=(key, NodeId::from_bits(u128::MAX));
         key_of(image).into_iter().flat_map(move |key| self.0.range(first(key))).map(|((_, node), _)| *node)
     }
 
-    /// Takes an event in. The revisions that its tasks name must still be there.
+    /// Updates the index for an event. The revisions that the event's tasks refer to must still
+    /// exist.
     pub(crate) fn follow(&mut self, event: &Event, revisions: &Revisions) {
         let (before, after) = (event.before.as_ref().and_then(Object::task), event.after().and_then(Object::task));
-        // The revision of a task never changes, and its node is written once.
+        // Nothing else can affect the index: a task's revision never changes, and its node is set
+        // only once.
         if before.is_some_and(vouches) == after.is_some_and(vouches) {
             return;
         }
@@ -33,7 +37,7 @@ impl Stock {
         after.into_iter().for_each(|task| self.add(task, revisions));
     }
 
-    /// A task that is there now, also one of a snapshot.
+    /// Adds a task from an event or a snapshot.
     pub(crate) fn add(&mut self, task: &Task, revisions: &Revisions) {
         if let Some(key) = known_by(task, revisions) {
             *self.0.entry(key).or_default() += 1;
@@ -49,14 +53,14 @@ impl Stock {
     }
 }
 
-/// What a task tells of its node.
+/// Returns a task's image and node, if the task shows that the node has the image.
 fn known_by(task: &Task, revisions: &Revisions) -> Option<(ImageKey, NodeId)> {
     let node = task.node.filter(|_| vouches(task))?;
     let spec = revisions.get(task.service, task.spec_version)?;
     Some((key_of(&spec.task.container.image)?, node))
 }
 
-/// Whether a task got as far as having its image.
+/// Returns whether a task has progressed far enough that its image must be on its node.
 fn vouches(task: &Task) -> bool {
     task.life.ran.is_some() || (TaskState::Ready..=TaskState::Running).contains(&task.status.state)
 }

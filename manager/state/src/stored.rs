@@ -1,7 +1,9 @@
-//! How the words of the state are written, in the log and in snapshots: `MessagePack` with the names of fields.
+//! The encoding of log entries and snapshots: `MessagePack` with named fields.
 //!
-//! So a later version may add a field: an older one reads what does not use it, and refuses what does. What a new field asks of its type is
-//! in `docs/decisions/0014`. Version 0.1.0 wrote log entries by position; these are still read.
+//! Named fields let a later version add a field. An older version can read data that does not use
+//! the new field, and rejects data that does. The requirements for a new field are in
+//! `docs/decisions/0014`. Version 0.1.0 wrote log entries with positional fields, and those can
+//! still be read.
 
 use std::io::{self, Write};
 
@@ -9,31 +11,32 @@ use rmp_serde::{Serializer, decode, encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Writes a value.
+/// Serializes a value.
 ///
 /// # Errors
-/// When `out` takes no more. All of the state's words can be written.
+/// Fails if writing to `out` fails. All state types are serializable.
 pub fn write(out: &mut impl Write, value: &impl Serialize) -> Result<(), encode::Error> {
     value.serialize(&mut Serializer::new(out).with_struct_map())
 }
 
-/// Reads a value again. Never panics, whatever the bytes.
+/// Deserializes a value. Never panics on any input.
 ///
 /// # Errors
-/// When it is damaged, or a later version wrote something that this one does not know.
+/// Fails if the data is corrupt, or if a later version wrote something that this version does not
+/// support.
 pub fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, decode::Error> {
     rmp_serde::from_slice(bytes)
 }
 
-/// How many bytes a value takes.
+/// Returns the encoded size of a value in bytes.
 #[must_use]
 pub fn size(value: &impl Serialize) -> usize {
     let mut counted = Counted(0);
-    // What cannot be written would be too large for every limit; none of our types is so.
+    // A value that cannot be serialized exceeds every limit. This does not happen with our types.
     write(&mut counted, value).map_or(usize::MAX, |()| counted.0)
 }
 
-/// Counts what is written to it.
+/// A writer that counts bytes and discards them.
 struct Counted(usize);
 
 impl Write for Counted {

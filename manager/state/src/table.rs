@@ -1,6 +1,8 @@
-//! One table for every kind of object: rows by id, a secondary index, and the bookkeeping of versions.
+//! The generic table that stores one kind of object: rows by id, a secondary index, and version
+//! tracking.
 //!
-//! Rows are shared and never changed in place: whoever holds an old one keeps it. A refused operation leaves the table as it was.
+//! Rows are shared and never mutated in place, so a reference to an old row stays valid. A rejected
+//! operation leaves the table unchanged.
 
 use std::sync::Arc;
 
@@ -10,7 +12,7 @@ use imbl::OrdMap;
 use crate::index::{ByName, Index, Unique};
 use crate::record::Record;
 
-/// Which entry changes things, and when its proposer said it is.
+/// The log index and the proposer's timestamp of the entry being applied.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Stamp {
     pub(crate) index: Version,
@@ -41,12 +43,12 @@ impl<R: Record> Table<R> {
         self.rows.get(&id)
     }
 
-    /// All rows in the order of their ids.
+    /// Returns all rows, ordered by id.
     pub(crate) fn rows(&self) -> impl Iterator<Item = &Arc<R>> {
         self.rows.values()
     }
 
-    /// The rows whose ids lie in a range, in order.
+    /// Returns the rows whose ids are in a range, in order.
     pub(crate) fn range(&self, ids: std::ops::RangeInclusive<R::Id>) -> impl Iterator<Item = &Arc<R>> {
         self.rows.range(ids).map(|(_, row)| row)
     }
@@ -59,7 +61,8 @@ impl<R: Record> Table<R> {
         &self.index
     }
 
-    /// Puts a row as it is, new or in the place of another. From outside only for what a snapshot holds.
+    /// Inserts or replaces a row without changing its metadata. Other modules use this only to load
+    /// a snapshot.
     pub(crate) fn restore(&mut self, row: Arc<R>) -> Option<Arc<R>> {
         let before = self.rows.insert(row.id(), Arc::clone(&row));
         if before.as_ref().is_none_or(|before| R::Index::moves(before, &row)) {
@@ -69,7 +72,7 @@ impl<R: Record> Table<R> {
         before
     }
 
-    /// A new row. Refused when its id is taken.
+    /// Inserts a new row. Fails if the id is already in use.
     pub(crate) fn create(&mut self, stamp: Stamp, mut row: R) -> Result<Event, Rejection> {
         if self.rows.contains_key(&row.id()) {
             return Err(Rejection::Exists(R::key(row.id())));
@@ -80,7 +83,7 @@ impl<R: Record> Table<R> {
         Ok(stamp.event(EventKind::Created, R::object(row), None))
     }
 
-    /// The row, at the expected version if one is named.
+    /// Returns a row, and checks its version if `expect` is set.
     pub(crate) fn at_version(&self, id: R::Id, expect: Option<Version>) -> Result<&Arc<R>, Rejection> {
         let row = self.get(id).ok_or(Rejection::Missing(R::key(id)))?;
         let found = row.meta().version;
@@ -90,7 +93,8 @@ impl<R: Record> Table<R> {
         }
     }
 
-    /// Lets `edit` change a copy of the row, which then takes its place. No event when nothing differs: the version stays too.
+    /// Runs `edit` on a copy of the row and replaces the row with the result. If nothing changed,
+    /// there is no event and the version stays the same.
     pub(crate) fn change(
         &mut self,
         stamp: Stamp,
@@ -110,7 +114,7 @@ impl<R: Record> Table<R> {
         Ok(Some(stamp.event(EventKind::Updated, R::object(row), before.map(R::object))))
     }
 
-    /// Takes a row out.
+    /// Removes a row.
     pub(crate) fn remove(&mut self, stamp: Stamp, id: R::Id, expect: Option<Version>) -> Result<Event, Rejection> {
         let row = Arc::clone(self.at_version(id, expect)?);
         self.rows.remove(&id);
@@ -118,7 +122,7 @@ impl<R: Record> Table<R> {
         Ok(stamp.event(EventKind::Removed, R::object(Arc::clone(&row)), Some(R::object(row))))
     }
 
-    /// The index built anew, to compare with the kept one.
+    /// Rebuilds the index from the rows, for comparison with the incrementally maintained index.
     pub(crate) fn rebuilt_index(&self) -> R::Index {
         let mut index = R::Index::default();
         self.rows.values().for_each(|row| index.insert(row));
@@ -127,7 +131,7 @@ impl<R: Record> Table<R> {
 }
 
 impl<R: Unique + Record<Index = ByName<R>>> Table<R> {
-    /// Whether the name of a new row is free.
+    /// Checks that the name of a new row is not in use.
     pub(crate) fn check_name(&self, new: &R, name: &str) -> Result<(), Rejection> {
         match self.index.get(&new.unique()) {
             Some(holder) if holder != new.id() => Err(Rejection::NameTaken { name: name.to_owned(), holder: R::key(holder) }),

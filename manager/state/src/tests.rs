@@ -1,4 +1,4 @@
-//! Tests of the state as a whole: single steps by example, everything else over random logs.
+//! Tests of the whole state: examples for individual steps, and property tests over random logs.
 
 mod examples;
 mod logs;

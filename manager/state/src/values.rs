@@ -1,4 +1,5 @@
-//! Secrets and configs: a spec names versions that are there, and what is named stays. Called by [`crate::apply`].
+//! Referential integrity for secrets and configs: a spec may only refer to versions that exist, and
+//! a referenced version is never removed. Called by [`crate::apply`].
 
 use cluster_types::{
     Content, Named, NamedId, NamedStep, NodeId, ObjectKey, Rejection, Service, ServiceId, ServiceSpec, ServiceStep, UpdateConfig, Value,
@@ -9,20 +10,20 @@ use crate::State;
 use crate::table::Stamp;
 
 impl State {
-    /// A version of a secret or config.
+    /// Returns a version of a secret or config.
     pub(crate) fn value(&self, object: NamedId, number: u64) -> Option<&Value> {
         self.named.get(object)?.content.values()?.version(number)
     }
 
-    /// A spec names versions that are there.
+    /// Checks that all secret and config versions in a spec exist.
     pub(crate) fn check_spec_values(&self, spec: &ServiceSpec) -> Result<(), Rejection> {
         let missing = spec.task.container.values.iter().find(|mount| self.value(mount.object, mount.number).is_none());
         missing.map_or(Ok(()), |mount| {
-            Err(Rejection::Refused { key: ObjectKey::Named(mount.object), reason: format!("there is no {mount} any more") })
+            Err(Rejection::Refused { key: ObjectKey::Named(mount.object), reason: format!("{mount} no longer exists") })
         })
     }
 
-    /// The spec that a step of a service brings names versions that are there.
+    /// Checks that the spec that results from a service step only refers to versions that exist.
     pub(crate) fn check_step_values(&self, id: ServiceId, step: &ServiceStep) -> Result<(), Rejection> {
         match step {
             ServiceStep::RollBack { to, .. } => self.revisions.get(id, *to).map_or(Ok(()), |spec| self.check_spec_values(spec)),
@@ -33,32 +34,33 @@ impl State {
         }
     }
 
-    /// An object goes when no service wants it and no container may still ask for it.
+    /// Checks that a named object can be removed: no service refers to it, and no container may
+    /// still need it.
     pub(crate) fn check_unused_named(&self, id: NamedId) -> Result<(), Rejection> {
         let refuse = |reason| Err(Rejection::Refused { key: ObjectKey::Named(id), reason });
         if self.named.get(id).is_some_and(|named| matches!(named.content, Content::Manifest(_) | Content::Tag(_))) {
             return self.check_untagged(id);
         }
         if let Some(task) = self.user(id) {
-            return refuse(format!("task {} uses it", task.id.short()));
+            return refuse(format!("it is in use by task {}", task.id.short()));
         }
         if self.moves(id) {
-            return refuse("its data is on its way to another node".to_owned());
+            return refuse("its data is being moved to another node".to_owned());
         }
         let uses = |service, version| self.revisions.get(service, version).is_some_and(|spec| spec.task.container.uses(id));
-        // An update that fails goes back to what was before it.
+        // An unfinished update may still be rolled back, so its base spec counts as a reference.
         let base = |service: &Service| service.update.as_ref().filter(|update| !update.state.is_completed()).map(|update| update.base);
         let wants = |service: &Service| uses(service.id, service.spec_version) || base(service).is_some_and(|base| uses(service.id, base));
         if let Some(service) = self.services.rows().find(|service| wants(service)) {
-            return refuse(format!("service {} uses it", service.spec.name));
+            return refuse(format!("it is in use by service {}", service.spec.name));
         }
         match self.tasks.rows().find(|task| !task.status.state.is_terminal() && uses(task.service, task.spec_version)) {
-            Some(task) => refuse(format!("task {} has not ended yet", task.id.short())),
+            Some(task) => refuse(format!("task {} has not stopped yet", task.id.short())),
             None => Ok(()),
         }
     }
 
-    /// What services want and what their tasks wait for is there.
+    /// Checks that the secrets and configs of all services and non-terminal tasks exist.
     pub(crate) fn check_values(&self, problems: &mut Vec<String>) {
         let tasks = self.tasks.rows().filter(|task| !task.status.state.is_terminal()).map(|task| (task.service, task.spec_version));
         let services = self.services.rows().map(|service| (service.id, service.spec_version));
@@ -68,13 +70,13 @@ impl State {
         }
     }
 
-    /// Whether any spec that is kept names a version.
+    /// Returns whether any stored spec refers to a version.
     fn names_version(&self, object: NamedId, number: u64) -> bool {
         let names = |spec: &ServiceSpec| spec.task.container.values.iter().any(|mount| (mount.object, mount.number) == (object, number));
         self.revisions.iter().any(|(_, revision)| names(&revision.spec))
     }
 
-    /// One step of a named object.
+    /// Applies one step to a named object.
     pub(crate) fn step_named(&mut self, stamp: Stamp, id: NamedId, step: &NamedStep) -> Result<Option<cluster_types::Event>, Rejection> {
         let (number, author, data) = match step {
             NamedStep::Write { number, author, data } => (number, author, data),
@@ -95,25 +97,26 @@ impl State {
 }
 
 fn move_on(named: &mut Named, step: &VolumeStep) -> Result<(), String> {
-    let Content::Volume(volume) = &mut named.content else { return Err("it is no volume".to_owned()) };
+    let Content::Volume(volume) = &mut named.content else { return Err("it is not a volume".to_owned()) };
     volume.step(step)
 }
 
-/// Which node has the data of a volume.
+/// Records which node has the data of a volume.
 fn settle(named: &mut Named, node: NodeId) -> Result<(), String> {
-    let Content::Volume(volume) = &mut named.content else { return Err("it is no volume".to_owned()) };
+    let Content::Volume(volume) = &mut named.content else { return Err("it is not a volume".to_owned()) };
     volume.settle(node);
     Ok(())
 }
 
-/// Adds a version. Of the older ones those in `kept` stay, and the last: who made a mistake looks at what was there before.
+/// Adds a version and prunes older ones. The versions in `kept` stay, and so does the previous
+/// version, so that a user can look at it after a mistake.
 fn write(named: &mut Named, value: Value, kept: &[u64]) -> Result<(), String> {
     let Content::Value(Values { versions, .. }) = &mut named.content else {
         return Err("it has no versions".to_owned());
     };
     let newest = versions.last().map_or(0, |value| value.number);
     if value.number != newest + 1 {
-        return Err(format!("its newest version is {newest}: the next one is not {}", value.number));
+        return Err(format!("its latest version is {newest}, so the next version cannot be {}", value.number));
     }
     versions.retain(|old| old.number == newest || kept.contains(&old.number));
     named.author = value.author.clone();
@@ -121,14 +124,16 @@ fn write(named: &mut Named, value: Value, kept: &[u64]) -> Result<(), String> {
     Ok(())
 }
 
-/// Another version of a secret or config in the containers of a service.
+/// Returns the spec of a service with its containers switched to another version of a secret or
+/// config.
 pub(crate) fn renewed(service: &Service, object: NamedId, number: u64) -> Result<ServiceSpec, String> {
     if !service.spec.task.container.uses(object) {
-        return Err(format!("its containers do not get {}", ObjectKey::Named(object)));
+        return Err(format!("its containers do not use {}", ObjectKey::Named(object)));
     }
     let mut spec = ServiceSpec::clone(&service.spec);
     spec.task.container.take_version(object, number);
-    // Canaries are of one update. A plain number of them stays, for entries of earlier versions were applied so.
+    // Canary settings apply to a single update, so reset them. A plain canary count is kept,
+    // because log entries written by earlier versions were applied that way.
     let is_over = service.update.as_ref().is_none_or(|update| update.promoted || update.state.is_completed());
     if is_over && (spec.update.judge.is_some() || spec.update.canary_share.is_some()) {
         spec.update = spec.update.with_canaries_of(UpdateConfig::default());

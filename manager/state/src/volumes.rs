@@ -1,5 +1,6 @@
-//! Volumes: each name is on one node, or each node has its own; a task runs where its volumes are, and what a task uses stays. Called by
-//! [`crate::apply`].
+//! Preconditions for volumes. A name refers either to one volume on one node or to a separate
+//! volume on each node. A task must run where its volumes are, and a volume in use cannot be
+//! removed. Called by [`crate::apply`].
 
 use cluster_types::volume::is_on_node;
 use cluster_types::{Content, Named, NamedId, NamedKind, NodeId, NodeState, ObjectKey, Rejection, Task, TaskId, Volume, VolumeStep, bug};
@@ -7,18 +8,19 @@ use cluster_types::{Content, Named, NamedId, NamedKind, NodeId, NodeState, Objec
 use crate::State;
 
 impl State {
-    /// A volume by its id, with its name.
+    /// Returns the name and content of the volume with the given id.
     fn volume(&self, id: NamedId) -> Option<(&str, &Volume)> {
         let named = self.named.get(id)?;
         Some((&named.name, named.content.volume()?))
     }
 
-    /// The name of the first of these volumes whose data a node has.
+    /// Returns the name of the first of `volumes` whose data is on `node`.
     pub(crate) fn volume_on(&self, volumes: &[NamedId], node: NodeId) -> Option<&str> {
         volumes.iter().filter_map(|id| self.volume(*id)).find(|(_, volume)| volume.node == Some(node)).map(|(name, _)| name)
     }
 
-    /// One volume of a name keeps nodes from having their own, and the other way round: on a disk both are the same folder.
+    /// Checks that a single volume and per-node volumes do not share a name, because they would use
+    /// the same directory on disk.
     pub(crate) fn check_new_volume(&self, new: &Named) -> Result<(), Rejection> {
         let Content::Volume(volume) = &new.content else { return Ok(()) };
         let holder = match volume.each_node {
@@ -28,41 +30,43 @@ impl State {
         holder.map_or(Ok(()), |holder| Err(Rejection::NameTaken { name: new.name.clone(), holder: ObjectKey::Named(holder) }))
     }
 
-    /// The volumes of a name of which each node has its own.
+    /// Returns the per-node volumes with a name.
     pub(crate) fn volumes_of_nodes(&self, name: &str) -> impl Iterator<Item = NamedId> {
         let [first, last] = [u128::MIN, u128::MAX].map(|bits| (NamedKind::Volume, Volume::key_on(name, NodeId::from_bits(bits))));
         self.named.index().range(first..=last)
     }
 
-    /// The volumes that a task is to get are there.
+    /// Checks that the volumes for a task exist.
     pub(crate) fn check_volumes_known(&self, task: TaskId, volumes: &[NamedId]) -> Result<(), Rejection> {
         let missing = volumes.iter().find(|id| self.volume(**id).is_none());
-        missing.map_or(Ok(()), |id| Err(refusal(task, format!("there is no volume {id} any more"))))
+        missing.map_or(Ok(()), |id| Err(refusal(task, format!("volume {id} no longer exists"))))
     }
 
-    /// A task goes where its volumes are, and has one for each that its spec names.
+    /// Checks that a task has a volume for each one in its spec, and that they can be used on
+    /// `node`.
     pub(crate) fn check_task_volumes(&self, task: &Task, node: NodeId) -> Result<(), Rejection> {
         let named = self.revisions.get(task.service, task.spec_version).map_or(0, |spec| spec.task.container.volumes().count());
         if named != task.volumes.len() {
             return Err(refusal(task.id, format!("it has {} of its {named} volumes", task.volumes.len())));
         }
         if task.volumes.iter().any(|id| self.moves(*id)) {
-            return Err(refusal(task.id, "a volume of it is on its way to another node".to_owned()));
+            return Err(refusal(task.id, "one of its volumes is being moved to another node".to_owned()));
         }
         self.strays(task, node).map_or(Ok(()), |reason| Err(refusal(task.id, reason)))
     }
 
-    /// Whether the data of a volume is on its way to another node.
+    /// Returns whether the data of a volume is being moved to another node.
     pub(crate) fn moves(&self, id: NamedId) -> bool {
         self.volume(id).is_some_and(|(_, volume)| volume.moving.is_some())
     }
 
-    /// Whether the last move of a volume was taken back.
+    /// Returns whether the last move of a volume was canceled.
     pub(crate) fn returned(&self, id: NamedId) -> bool {
         self.volume(id).is_some_and(|(_, volume)| volume.returned)
     }
 
-    /// Data moves to a node that is there, and the volume only follows once no task uses what was left behind.
+    /// Checks a step of a volume move. The target node must exist, and the move can only complete
+    /// once no task uses the old copy.
     pub(crate) fn check_move(&self, id: NamedId, step: &VolumeStep) -> Result<(), Rejection> {
         let refuse = |reason: String| Err(Rejection::Refused { key: ObjectKey::Named(id), reason });
         let moving = self.volume(id).and_then(|(_, volume)| volume.moving.as_ref());
@@ -74,16 +78,16 @@ impl State {
         match (to.filter(|to| self.nodes.get(*to).is_none()), self.user(id)) {
             (Some(gone), _) => Err(Rejection::Missing(ObjectKey::Node(gone))),
             (None, Some(task)) if matches!(step, VolumeStep::Arrive(_)) && !bug!(MoveWaitsForNobody) => {
-                refuse(format!("task {} still uses it", task.id.short()))
+                refuse(format!("it is still in use by task {}", task.id.short()))
             }
             (None, _) => Ok(()),
         }
     }
 
-    /// Why a volume of a task cannot be used on a node.
+    /// Returns the reason why one of a task's volumes cannot be used on a node, if any.
     fn strays(&self, task: &Task, node: NodeId) -> Option<String> {
         task.volumes.iter().find_map(|id| match self.volume(*id) {
-            None => Some(format!("there is no volume {id} any more")),
+            None => Some(format!("volume {id} no longer exists")),
             Some((name, volume)) if is_on_node(&volume.options) && volume.node != Some(node) => {
                 Some(format!("volume {name} is not on node {node}"))
             }
@@ -91,10 +95,11 @@ impl State {
         })
     }
 
-    /// The data of a volume stays where it is while its node is there, or a task waits for that node.
+    /// Checks that a volume can be placed on a node. It cannot leave its current node while that
+    /// node is up or a task is waiting for it.
     pub(crate) fn check_place(&self, id: NamedId, node: NodeId) -> Result<(), Rejection> {
         let refuse = |reason: String| Err(Rejection::Refused { key: ObjectKey::Named(id), reason });
-        let Some((_, volume)) = self.volume(id) else { return refuse("it is no volume".to_owned()) };
+        let Some((_, volume)) = self.volume(id) else { return refuse("it is not a volume".to_owned()) };
         if self.nodes.get(node).is_none() {
             return Err(Rejection::Missing(ObjectKey::Node(node)));
         }
@@ -103,7 +108,7 @@ impl State {
             return refuse(format!("its data is on node {has}"));
         }
         match self.user(id) {
-            Some(task) => refuse(format!("task {} waits for node {has}", task.id.short())),
+            Some(task) => refuse(format!("task {} is waiting for node {has}", task.id.short())),
             None => Ok(()),
         }
     }
@@ -112,19 +117,20 @@ impl State {
         self.nodes.get(node).is_some_and(|node| node.status.state != NodeState::Down)
     }
 
-    /// A task that uses a volume: it is wanted, or may still run.
+    /// Returns a task that uses a volume and either should be running or may still be running.
     pub(crate) fn user(&self, id: NamedId) -> Option<&Task> {
         let uses = |task: &&Task| task.volumes.contains(&id) && task.holds_resources();
         let may_run = |task: &&Task| task.is_wanted() || task.node.is_some_and(|node| self.is_there(node));
         self.tasks.rows().map(|task| &**task).filter(uses).find(may_run)
     }
 
-    /// Every task that is wanted has its volumes, on its node; no folder is two volumes.
+    /// Checks that every task that should run has its volumes on its node, and that no two volumes
+    /// share a directory.
     pub(crate) fn check_volumes(&self, problems: &mut Vec<String>) {
         let placed = self.tasks.rows().filter(|task| task.is_wanted() && task.holds_resources());
         problems.extend(placed.filter_map(|task| Some(format!("task {}: {}", task.id, self.strays(task, task.node?)?))));
         let shared = self.named.rows().filter(|named| self.check_new_volume(named).is_err());
-        problems.extend(shared.map(|named| format!("volume {}: nodes have their own of that name, and all have one", named.name)));
+        problems.extend(shared.map(|named| format!("volume {}: the name is used by both a single volume and per-node volumes", named.name)));
     }
 }
 

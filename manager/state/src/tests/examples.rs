@@ -1,4 +1,4 @@
-//! Each change by example.
+//! Example-based tests for each kind of change.
 
 use cluster_types::*;
 
@@ -9,7 +9,7 @@ const SERVICE: ServiceId = ServiceId::from_bits(7);
 const NODE: NodeId = NodeId::from_bits(1);
 const TASK: TaskId = TaskId::from_bits(100);
 
-/// Applies one change as an entry of its own.
+/// Applies one change as its own entry.
 fn apply(state: &mut State, change: Change) -> Result<(), Rejection> {
     let index = state.index().0 + 1;
     let mut applied = state.apply(index, &entry(u128::from(index), EntryMode::Each, vec![change]));
@@ -17,7 +17,7 @@ fn apply(state: &mut State, change: Change) -> Result<(), Rejection> {
     applied.outcomes.remove(0)
 }
 
-/// A node, a service `web` and a task of it.
+/// Returns a state with a node, a service `web` and one task.
 fn web() -> State {
     let mut state = State::new();
     apply(&mut state, Change::Create(Object::Node(node(1)))).unwrap();
@@ -75,7 +75,7 @@ fn an_update_needs_the_version_that_its_writer_saw() {
     let mut state = web();
     let update = |image, expect| Change::Update { object: Object::Service(service(7, spec("web", 1, image))), expect };
     assert!(matches!(apply(&mut state, update("web:2", Version(1))), Err(Rejection::Conflict { found: Version(2), .. })));
-    assert!(matches!(apply(&mut state, update("web:2", Version(9))), Err(Rejection::Conflict { .. })), "nobody can have seen that");
+    assert!(matches!(apply(&mut state, update("web:2", Version(9))), Err(Rejection::Conflict { .. })), "that version does not exist yet");
     apply(&mut state, update("web:2", Version(2))).unwrap();
     let view = state.view();
     let service = view.service(SERVICE).unwrap();
@@ -96,7 +96,7 @@ fn what_the_cluster_notes_of_a_service_is_in_nobodys_way_and_another_user_is() {
     let update = |replicas, image| Change::Update { object: Object::Service(service(7, spec("web", replicas, image))), expect: seen };
     apply(&mut state, update(5, "web:1")).unwrap();
     let second = apply(&mut state, update(1, "web:2"));
-    assert!(matches!(second, Err(Rejection::Conflict { .. })), "it would take the scaling back: {second:?}");
+    assert!(matches!(second, Err(Rejection::Conflict { .. })), "it would undo the scaling: {second:?}");
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn a_spec_is_kept_while_a_task_names_it() {
         assert_eq!(state.index(), Version(number));
     }
     let kept = |state: &State| (2..=18).filter(|version| state.view().spec(SERVICE, Version(*version)).is_some()).collect::<Vec<_>>();
-    assert_eq!(kept(&state), [2, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18], "the task's, and the history");
+    assert_eq!(kept(&state), [2, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18], "the task's spec and the history");
     apply(&mut state, Change::Remove { key: ObjectKey::Service(SERVICE), expect: None }).unwrap();
     assert_eq!(kept(&state), [2], "the task still runs");
     apply(&mut state, Change::Remove { key: ObjectKey::Task(TASK), expect: None }).unwrap();
@@ -260,7 +260,7 @@ fn an_entry_below_the_index_is_ignored() {
 fn a_damaged_snapshot_is_refused_with_the_reason() {
     let bytes = web().encode();
     let message = |bytes: &[u8]| State::decode(bytes).unwrap_err().to_string();
-    assert!(message(&bytes[..3]).contains("cut off"));
+    assert!(message(&bytes[..3]).contains("truncated"));
     assert!(message(&bytes[..bytes.len() - 1]).contains("checksum"));
     let mut newer = bytes.clone();
     newer[0] = 9;
@@ -269,7 +269,8 @@ fn a_damaged_snapshot_is_refused_with_the_reason() {
 
 const NET: NetworkId = NetworkId::from_bits(2);
 
-/// `web` with a network of four blocks of four addresses: the first is of the node, the second of the services.
+/// Returns [`web`] plus a network with four blocks of four addresses. The first block belongs to
+/// the node, the second to services.
 fn networked() -> State {
     let mut state = web();
     apply(&mut state, Change::Create(Object::Network(network(2, 28)))).unwrap();
@@ -286,7 +287,7 @@ fn release(state: &mut State, number: u32) -> Result<(), Rejection> {
     apply(state, Change::Network(NET, NetworkStep::Release(number)))
 }
 
-/// Address number `index` of the network of [`networked`].
+/// Returns the address at offset `index` in the network of [`networked`].
 fn at(index: u8) -> TaskAddress {
     address(2, 32 + index)
 }
@@ -307,10 +308,10 @@ fn an_address_is_given_once_from_a_block_of_the_node() {
         apply(state, Change::Task(TaskId::from_bits(101), TaskStep::Assign(NodeId::from_bits(node), addresses, GenericGrant::new())))
     };
     assert!(is_refused(&step(&mut state, TaskStep::Assign(NODE, vec![at(1), at(1)], GenericGrant::new()))), "twice to one task");
-    assert!(is_refused(&step(&mut state, TaskStep::Assign(NODE, vec![at(4)], GenericGrant::new()))), "a block of the services");
-    assert!(is_refused(&step(&mut state, TaskStep::Assign(NODE, vec![at(8)], GenericGrant::new()))), "a block of nobody");
+    assert!(is_refused(&step(&mut state, TaskStep::Assign(NODE, vec![at(4)], GenericGrant::new()))), "the block is for services");
+    assert!(is_refused(&step(&mut state, TaskStep::Assign(NODE, vec![at(8)], GenericGrant::new()))), "the block is unallocated");
     assert!(is_refused(&step(&mut state, TaskStep::Assign(NODE, vec![address(9, 33)], GenericGrant::new()))), "no such network");
-    assert!(is_refused(&second(&mut state, 2, vec![at(1)])), "a block of another node");
+    assert!(is_refused(&second(&mut state, 2, vec![at(1)])), "the block belongs to another node");
     step(&mut state, TaskStep::Assign(NODE, vec![at(1)], GenericGrant::new())).unwrap();
     assert_eq!(state.view().address_holder(at(1).address), Some(crate::Holder::Task(TASK)));
     assert!(is_refused(&second(&mut state, 1, vec![at(1)])), "it is taken");
@@ -337,7 +338,7 @@ fn a_task_that_is_not_placed_holds_no_address() {
 fn a_block_has_one_owner_and_is_kept_while_it_is_in_use() {
     let mut state = networked();
     assert!(is_refused(&claim(&mut state, 0, BlockOwner::Services)), "it has an owner");
-    assert!(is_refused(&claim(&mut state, 4, BlockOwner::Services)), "there are four");
+    assert!(is_refused(&claim(&mut state, 4, BlockOwner::Services)), "there are only four blocks");
     assert!(matches!(claim(&mut state, 2, BlockOwner::Node(NodeId::from_bits(9))), Err(Rejection::Missing(_))));
     step(&mut state, TaskStep::Assign(NODE, vec![at(3)], GenericGrant::new())).unwrap();
     endpoint(&mut state, 7, Some(4), None).unwrap();
@@ -357,7 +358,7 @@ fn services_share_neither_addresses_nor_ports() {
     apply(&mut state, Change::Create(Object::Service(service(8, spec("api", 1, "api:1"))))).unwrap();
     endpoint(&mut state, 7, Some(4), Some(80)).unwrap();
     assert!(is_refused(&endpoint(&mut state, 8, Some(4), None)), "the address is taken");
-    assert!(is_refused(&endpoint(&mut state, 8, Some(1), None)), "a block of a node");
+    assert!(is_refused(&endpoint(&mut state, 8, Some(1), None)), "the block belongs to a node");
     assert!(is_refused(&endpoint(&mut state, 8, None, Some(80))), "the port is taken");
     endpoint(&mut state, 8, Some(5), Some(81)).unwrap();
     endpoint(&mut state, 7, Some(4), Some(82)).unwrap();
@@ -371,7 +372,7 @@ fn services_share_neither_addresses_nor_ports() {
 fn networks_do_not_meet_and_keep_their_subnet() {
     let mut state = networked();
     let create = |number, prefix| Change::Create(Object::Network(network(number, prefix)));
-    assert!(is_refused(&apply(&mut state, create(3, 27))), "it would have network 2 in it");
+    assert!(is_refused(&apply(&mut state, create(3, 27))), "it would contain network 2");
     assert!(matches!(apply(&mut state, create(7, 28)), Err(Rejection::NameTaken { .. })));
     apply(&mut state, create(3, 28)).unwrap();
     let expect = state.view().network(NET).unwrap().meta.version;
@@ -440,9 +441,9 @@ fn a_rollback_is_a_new_revision_that_keeps_the_number_of_tasks() {
         let author = Author { by: "operator".to_owned(), message: "it is slow".to_owned() };
         Change::Service(SERVICE, ServiceStep::RollBack { from: Version(from), to: Version(to), author })
     };
-    assert!(apply(&mut state, back(2, 4)).is_err(), "the spec that is left must be the current one");
+    assert!(apply(&mut state, back(2, 4)).is_err(), "`from` must be the current spec");
     let current = state.view().service(SERVICE).unwrap().spec_version.0;
-    assert!(apply(&mut state, back(current, 99)).is_err(), "only what is in the history comes back");
+    assert!(apply(&mut state, back(current, 99)).is_err(), "only a spec in the history can be restored");
     apply(&mut state, back(current, 2)).unwrap();
     let view = state.view();
     let service = view.service(SERVICE).unwrap();
@@ -478,7 +479,7 @@ fn an_update_is_steered_only_where_that_makes_sense() {
     let steer = |steer| Change::Service(SERVICE, ServiceStep::Steer(Version(2), steer));
     assert!(apply(&mut state, steer(Steer::Pause)).is_err(), "there is no update");
     apply(&mut state, going(UpdateState::Updating, Version(0))).unwrap();
-    assert!(apply(&mut state, steer(Steer::Promote)).is_err(), "no canary waits");
+    assert!(apply(&mut state, steer(Steer::Promote)).is_err(), "no canary is waiting");
     apply(&mut state, steer(Steer::Pause)).unwrap();
     let update = |state: &State| state.view().service(SERVICE).unwrap().update.clone().unwrap();
     assert_eq!(update(&state).failed, 3);
@@ -533,7 +534,7 @@ fn an_instance_of_a_generic_resource_is_given_once_until_its_task_ends() {
     let assign = |state: &mut State, number: u128, node: u128, names: &[&str]| {
         apply(state, Change::Task(TaskId::from_bits(number), TaskStep::Assign(NodeId::from_bits(node), Vec::new(), grant(names))))
     };
-    assert!(is_refused(&assign(&mut state, 100, 1, &["a", "a"])), "named twice");
+    assert!(is_refused(&assign(&mut state, 100, 1, &["a", "a"])), "listed twice");
     assert_eq!(assign(&mut state, 100, 1, &["a", "b"]), Ok(()));
     assert!(is_refused(&assign(&mut state, 2, 1, &["b"])), "it is in use");
     assert_eq!(assign(&mut state, 2, 1, &["c"]), Ok(()));
@@ -550,7 +551,8 @@ fn an_instance_of_a_generic_resource_is_given_once_until_its_task_ends() {
     assert_eq!(State::decode(&state.encode()).map(|state| in_use(&state)).unwrap(), ["gpu=b", "gpu=c"]);
 }
 
-/// The tasks of what is in a run's books may be gone.
+/// A job's progress must not be lost, because the tasks that it was counted from may have been
+/// removed.
 #[test]
 fn a_run_of_a_job_never_goes_back() {
     let mut state = web();
@@ -584,10 +586,10 @@ fn a_node_has_the_image_of_what_got_ready_there_until_its_record_goes() {
     apply(&mut state, Change::Task(id, TaskStep::Assign(NODE, Vec::new(), GenericGrant::new()))).unwrap();
     let known = |state: &State| (state.view().nodes_with_image(&same).collect::<Vec<_>>(), state.check());
     let none = (Vec::new(), Vec::new());
-    assert_eq!(known(&state), none, "it is on its way");
+    assert_eq!(known(&state), none, "the task has not pulled the image yet");
     apply(&mut state, Change::Task(id, report(TaskState::Running))).unwrap();
-    assert_eq!(known(&state), (vec![NODE], Vec::new()), "under whatever name");
-    assert_eq!(state.view().nodes_with_image("web:1").count(), 0, "a tag may mean another one elsewhere");
+    assert_eq!(known(&state), (vec![NODE], Vec::new()), "the digest matches regardless of the name");
+    assert_eq!(state.view().nodes_with_image("web:1").count(), 0, "a tag may resolve differently on each node");
     apply(&mut state, Change::Task(id, report(TaskState::Failed))).unwrap();
     assert_eq!(known(&state).0, [NODE]);
     assert_eq!(State::decode(&state.encode()).unwrap().view().nodes_with_image(&pinned).count(), 1);

@@ -1,4 +1,5 @@
-//! What must hold over any log. The generator uses few ids, so that changes meet each other and many are rejected.
+//! Property tests over random logs. The generator uses few ids, so that changes collide and many
+//! are rejected.
 
 use cluster_types::*;
 use proptest::prelude::*;
@@ -20,7 +21,7 @@ fn any_spec() -> impl Strategy<Value = std::sync::Arc<ServiceSpec>> {
     })
 }
 
-/// Addresses in and around the blocks that the log begins with.
+/// Generates addresses in and near the blocks that the initial entries allocate.
 fn any_address() -> impl Strategy<Value = TaskAddress> {
     prop_oneof![
         4 => (0..12_u8).prop_map(|last| address(0, last)),
@@ -32,7 +33,8 @@ fn any_addresses() -> impl Strategy<Value = Vec<TaskAddress>> {
     proptest::collection::vec(any_address(), 0..3)
 }
 
-/// Often nothing, so that most tasks can be placed; few instances, so that they meet.
+/// Generates a grant that is often empty, so that most tasks can be assigned, and that uses few
+/// instances, so that grants collide.
 fn any_grant() -> impl Strategy<Value = GenericGrant> {
     let names = proptest::collection::vec("[0-2]", 1..3);
     proptest::option::weighted(0.4, names).prop_map(|names| names.into_iter().map(|names| ("gpu".to_owned(), names)).collect())
@@ -155,7 +157,8 @@ fn any_change() -> impl Strategy<Value = Change> {
     ]
 }
 
-/// Entries that make a service on a network with blocks, so that most random steps meet something.
+/// Returns entries that create a service and a network with blocks, so that most random steps refer
+/// to existing objects.
 fn start() -> Vec<Entry> {
     let objects = [
         Object::Node(node(0)),
@@ -187,7 +190,7 @@ fn replay(state: &mut State, log: &[Entry]) {
     }
 }
 
-/// The state without what counts entries: its objects and specs.
+/// Returns the objects and specs of a state, without the parts that change with every entry.
 fn content(state: &State) -> Vec<String> {
     let view = state.view();
     let objects = view.cluster().map(|row| format!("{row:?}")).into_iter().chain(view.nodes().map(|row| format!("{row:?}")));
@@ -283,7 +286,7 @@ proptest! {
         let place = at.index(bytes.len());
         bytes[place] ^= flip;
         prop_assert!(State::decode(&bytes).is_err());
-        // With a matching checksum the content itself is judged.
+        // With a matching checksum, the content itself is validated.
         let checksum = crc32c::crc32c(&bytes[5..]);
         bytes[0] = format;
         bytes[1..5].copy_from_slice(&checksum.to_le_bytes());

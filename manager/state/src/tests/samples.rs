@@ -1,4 +1,4 @@
-//! Small objects for tests, told apart by a number.
+//! Builders of small test objects, each identified by a number.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -30,7 +30,8 @@ pub(super) fn task(number: u128, service: u128, spec_version: Version, slot: u64
     Arc::new(Task::new(TaskId::from_bits(number), ServiceId::from_bits(service), spec_version, slot))
 }
 
-/// A small network. With prefix 28 it has four blocks of four addresses; with 27 it meets one of its neighbours.
+/// Returns a small network. With prefix 28 it has four blocks of four addresses; with 27 it
+/// overlaps a neighbor.
 pub(super) fn network(number: u128, prefix: u8) -> Arc<Network> {
     let base = Ipv4Addr::from(0x0A00_0000 + u32::try_from(number % 8 * 16).unwrap());
     let spec = NetworkSpec { name: format!("net{}", number % 5), ..NetworkSpec::default() };
@@ -52,7 +53,7 @@ pub(super) fn token(number: u128, name: &str, expires: u64) -> Arc<Named> {
     Arc::new(Named { meta: Meta::default(), id, name, labels, author, content })
 }
 
-/// A secret without any version yet.
+/// Returns a secret that has no versions yet.
 pub(super) fn secret(number: u128, name: &str) -> Arc<Named> {
     let content = Content::Value(Values { kind: ValueKind::Secret, is_template: false, versions: Vec::new() });
     Arc::new(Named { content, ..Named::clone(&token(number, name, 0)) })
