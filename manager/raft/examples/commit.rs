@@ -1,9 +1,10 @@
-//! Measures commits: prints one JSON line with commits a second for 1 and 64 clients on 1 and 3 managers, syncs per 1,000 commits, and how
-//! long writes stall when the leader is killed. Everything runs in this process over loopback and real disks (`TMPDIR`).
+//! Benchmarks commits. Prints one JSON line with commits per second for 1 and 64 clients on 1 and 3
+//! managers, syncs per 1,000 commits, and how long writes stall when the leader is killed.
+//! Everything runs in this process, over loopback and on real disks (`TMPDIR`).
 //!
 //! `cargo run --release -p cluster-raft --example commit`
 
-#![expect(clippy::expect_used, reason = "a measurement that fails has no figure")]
+#![expect(clippy::expect_used, reason = "a failed benchmark has no result to report")]
 
 #[path = "../tests/support/group.rs"]
 mod group;
@@ -14,9 +15,9 @@ use std::time::{Duration, Instant};
 
 use group::{Group, node};
 
-/// How long each figure is measured.
+/// The duration of each measurement.
 const SPAN: Duration = Duration::from_secs(3);
-/// Bytes of a command, about.
+/// The approximate size of a command in bytes.
 const PADDING: usize = 256;
 
 struct Figure {
@@ -27,7 +28,7 @@ struct Figure {
     syncs_per_1000: f64,
 }
 
-#[expect(clippy::print_stdout, reason = "it is a program whose output is its result")]
+#[expect(clippy::print_stdout, reason = "the benchmark prints its result")]
 #[tokio::main]
 async fn main() {
     let mut figures = Vec::new();
@@ -54,7 +55,7 @@ impl Figure {
     }
 }
 
-#[expect(clippy::cast_precision_loss, reason = "figures for people")]
+#[expect(clippy::cast_precision_loss, reason = "the results are only for display")]
 async fn measure(group: &Group, managers: u64, clients: u64, numbers: &Arc<AtomicU64>) -> Figure {
     let raft = group.leader().await.raft().clone();
     let before = raft.progress().syncs;
@@ -83,7 +84,8 @@ async fn measure(group: &Group, managers: u64, clients: u64, numbers: &Arc<Atomi
     }
 }
 
-/// Kills the leader five times; each time from the kill to the next committed write, in milliseconds.
+/// Kills the leader five times, and returns the milliseconds from each kill to the next committed
+/// write.
 async fn stall(numbers: &Arc<AtomicU64>) -> Vec<u128> {
     let mut group = Group::new(3).await;
     let mut stalls = Vec::new();

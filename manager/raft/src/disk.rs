@@ -1,6 +1,7 @@
-//! What the log and the snapshots ask of a disk, so that it can run on a simulated one. It knows names in one directory, nothing of records.
+//! The storage interface used by the log and snapshots, which lets them run on a simulated disk. It
+//! deals only with named files in one directory, not with records.
 //!
-//! The real one is [`directory::Directory`]; faults are injected by wrapping it.
+//! The production implementation is [`directory::Directory`]. Tests inject faults by wrapping it.
 
 use std::fmt::Debug;
 use std::io;
@@ -9,72 +10,77 @@ pub mod directory;
 
 pub use directory::Directory;
 
-/// One flat directory of files. A file's name and size are durable when the call that made them returns.
+/// A flat directory of files. A file's name and size are durable once the call that set them
+/// returns.
 pub trait Disk: Debug + Send + Sync + 'static {
-    /// Names of all files, in order; they are durable when it returns, also those that a killed process gave and did not sync.
+    /// Returns the names of all files, sorted. The names are durable on return, including any that
+    /// a killed process created without syncing.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Returns any I/O error.
     fn names(&self) -> io::Result<Vec<String>>;
 
     /// Opens an existing file for reading and writing.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Returns any I/O error.
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
 
-    /// Makes a file of `size` zero bytes whose space is really taken, so that writing into it needs none. Replaces one of that name.
+    /// Creates a zero-filled file of `size` bytes and allocates its space, so that later writes
+    /// need no free space. Replaces an existing file with that name.
     ///
     /// # Errors
-    /// `StorageFull` when there is no room; the file is removed again then.
+    /// Returns `StorageFull` if there is not enough space, after removing the file.
     fn create(&self, name: &str, size: u64) -> io::Result<Box<dyn DiskFile>>;
 
-    /// Gives a file another name.
+    /// Renames a file.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Returns any I/O error.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
     /// Removes a file.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Returns any I/O error.
     fn remove(&self, name: &str) -> io::Result<()>;
 }
 
 /// An open file.
 pub trait DiskFile: Debug + Send + Sync + 'static {
-    /// All of it.
+    /// Reads the entire file.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Returns any I/O error.
     fn read_all(&self) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; usize::try_from(self.length()?).map_err(|_| io::ErrorKind::FileTooLarge)?];
         self.read_at(0, &mut bytes)?;
         Ok(bytes)
     }
 
-    /// Its size in bytes.
+    /// Returns the file size in bytes.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Returns any I/O error.
     fn length(&self) -> io::Result<u64>;
 
-    /// Fills `bytes` with what is at `offset`.
+    /// Reads exactly enough data at `offset` to fill `bytes`.
     ///
     /// # Errors
-    /// Whatever the system says; `UnexpectedEof` when the file ends before.
+    /// Returns any I/O error, or `UnexpectedEof` if the file is too short.
     fn read_at(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()>;
 
-    /// Writes all of `bytes` at `offset`; past the end the file grows. Not durable before [`DiskFile::sync`].
+    /// Writes all of `bytes` at `offset`, extending the file if necessary. The data is not durable
+    /// until [`DiskFile::sync`].
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Returns any I/O error.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// Makes what was written durable (`fdatasync`). After an error the file's content is unknown: never retry.
+    /// Makes all written data durable (`fdatasync`). Never retry after an error: the file's content
+    /// is then unknown.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Returns any I/O error.
     fn sync(&self) -> io::Result<()>;
 }

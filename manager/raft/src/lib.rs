@@ -1,15 +1,17 @@
-//! The managers' Raft group: a segment log, the state machine around `cluster-state`, the network over gRPC, and the handle on all of it.
+//! The managers' Raft group: a segmented log, the state machine that wraps `cluster-state`, a gRPC
+//! transport, and a handle that ties them together.
 //!
-//! It replicates and applies entries and says who leads; what an entry should say is decided elsewhere (`cluster-decide`) and proposed by
-//! `cluster-manager`, the only crate that uses this one. It knows nothing of certificates: a [`Dial`] brings connections that have them.
+//! This crate replicates and applies entries and reports leadership. The content of entries is
+//! decided by `cluster-decide` and proposed by the manager server. Certificates are not handled
+//! here: a [`Dial`] provides authenticated connections.
 //!
-//! - [`raft`]: the handle: propose, view, barrier, subscribe, membership, status.
-//! - [`machine`]: applies entries, publishes views and events, keeps snapshots.
-//! - [`network`]: messages between managers, both ends.
-//! - [`log`]: entries and votes on disk.
-//! - [`disk`]: what the log and the snapshots ask of a disk.
-//! - [`seal`]: what seals both.
-//! - [`platform`]: what it runs on: threads and real time, or a simulation.
+//! - [`raft`]: the handle for proposals, views, barriers, subscriptions, membership and status.
+//! - [`machine`]: applies entries, publishes views and events, and stores snapshots.
+//! - [`network`]: the client and server for messages between managers.
+//! - [`log`]: stores entries and votes on disk.
+//! - [`disk`]: the storage interface used by the log and snapshots.
+//! - [`encryption`]: encryption at rest for the log and snapshots.
+//! - [`platform`]: the execution environment, either real threads and time or a simulation.
 
 pub mod disk;
 pub mod log;

@@ -1,14 +1,17 @@
-//! The log on disk: entries, votes and how far they count, in segment files with one writer.
+//! The on-disk Raft log: entries, votes and commit markers, stored in segment files by a single
+//! writer.
 //!
-//! - [`record`]: what one record says, and its bytes.
-//! - [`frame`]: what one `fdatasync` makes durable: records under one checksum and one sequence number.
-//! - [`body`]: the records of a frame, sealed when this manager has a key.
-//! - [`segment`]: the files, made ahead of need.
-//! - [`recovery`]: from files to contents, at start; tells a torn tail from damage.
-//! - [`writer`]: the one thread that writes; a batch costs one sync.
-//! - [`store`]: openraft's side: contents in memory, records to the writer.
+//! - [`record`]: the record types and their encoding.
+//! - [`frame`]: the unit of one `fdatasync`: records with one checksum and one sequence number.
+//! - [`body`]: the records of a frame, encrypted if this manager has a key.
+//! - [`segment`]: the segment files, which are preallocated.
+//! - [`recovery`]: reads the files at startup and distinguishes a torn write from corruption.
+//! - [`writer`]: the single writer thread, which syncs once per batch.
+//! - [`store`]: the openraft storage adapter, which keeps the contents in memory and sends records
+//!   to the writer.
 //!
-//! Entries between the last snapshot and the end are held in memory too, so nothing is read back while running.
+//! All entries after the last snapshot are also kept in memory, so the files are only read at
+//! startup.
 
 pub mod body;
 pub mod contents;
@@ -27,63 +30,63 @@ use std::io;
 
 use crate::seal::SealError;
 
-/// Why the log cannot be used.
+/// An error that makes the log unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// The system refused.
-    #[error("the raft log cannot be read or written while {doing}")]
+    /// An I/O operation failed.
+    #[error("raft log I/O error while {doing}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         doing: &'static str,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// What was durable is damaged: acknowledged entries or votes may be gone.
+    /// Durable data is corrupt, so acknowledged entries or votes may be lost.
     #[error(
-        "the raft log is damaged: {file} holds no valid frame {sequence} at byte {offset}, but later frames are there, so this is no torn \
-         write. This manager does not start, because it could forget what it promised: remove it from the cluster, empty its state \
-         directory and let it join anew"
+        "the raft log is corrupt: {file} has no valid frame {sequence} at byte {offset}, but later frames exist, \
+         so this is not a torn write. This manager cannot start, because it may have lost acknowledged entries or \
+         votes. Remove it from the cluster, empty its state directory and join it again"
     )]
     Damaged {
-        /// The segment.
+        /// The segment file.
         file: String,
-        /// Where the valid part ends.
+        /// The offset at which the valid data ends.
         offset: u64,
-        /// The frame that should be there.
+        /// The sequence number of the expected frame.
         sequence: u64,
     },
     /// A segment is missing.
     #[error(
-        "the raft log has a hole: after frame {before} comes {file}. This manager does not start: remove it from the cluster, empty its \
-         state directory and let it join anew"
+        "the raft log is missing a segment between frame {before} and {file}. This manager cannot \
+         start. Remove it from the cluster, empty its state directory and join it again"
     )]
     Hole {
-        /// The last frame before the hole.
+        /// The last frame before the gap.
         before: u64,
-        /// The file after it.
+        /// The first file after the gap.
         file: String,
     },
-    /// A frame with a valid checksum says something unknown.
-    #[error("the raft log was written by another version: {0}. Start the version that wrote it")]
+    /// A frame has a valid checksum, but its content is not recognized.
+    #[error("the raft log was written by another version: {0}. Run the version that wrote it")]
     Foreign(String),
-    /// A frame does not open.
+    /// A frame cannot be decrypted.
     #[error(
-        "the raft log cannot be opened: in {file}, {source}. This manager does not start: remove it from the cluster, empty its state \
-         directory and let it join anew"
+        "failed to decrypt the raft log segment {file}: {source}. This manager cannot start. \
+         Remove it from the cluster, empty its state directory and join it again"
     )]
     Sealed {
-        /// The segment.
+        /// The segment file.
         file: String,
-        /// Why.
+        /// The decryption error.
         source: SealError,
     },
-    /// The writer stopped earlier.
+    /// The writer has already stopped.
     #[error("the raft log stopped: {0}")]
     Stopped(String),
 }
 
 impl LogError {
-    /// Wraps an I/O error with what was tried.
+    /// Returns a closure that wraps an I/O error with the operation that failed.
     pub(crate) fn io(doing: &'static str) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Io { doing, source }
     }

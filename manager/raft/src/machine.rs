@@ -1,6 +1,8 @@
-//! The state machine: applies committed entries in order, then shows the new view, then tells what happened, then answers proposers.
+//! The Raft state machine. It applies committed entries in order, then publishes the new view, then
+//! broadcasts the events, and finally responds to the proposers.
 //!
-//! The only place that changes the state. It keeps the state in memory; a snapshot file and the log behind it rebuild it at start.
+//! This is the only code that changes the state. The state is kept in memory, and is rebuilt at
+//! startup from the snapshot file and the log entries after it.
 
 pub mod feed;
 pub mod publisher;
@@ -24,10 +26,10 @@ use publisher::Publisher;
 use snapshot::SnapshotFile;
 use snapshots::Snapshots;
 
-/// A snapshot as openraft passes it around.
+/// A snapshot in the form that openraft uses.
 pub type FileSnapshot = openraft::type_config::alias::SnapshotOf<Types, SnapshotFile>;
 
-/// The state and how far it is.
+/// The replicated state and its position in the log.
 pub struct Machine<P = Tokio> {
     platform: PhantomData<P>,
     state: State,
@@ -38,21 +40,21 @@ pub struct Machine<P = Tokio> {
 }
 
 impl<P: Platform> Machine<P> {
-    /// The state as it is now.
+    /// Returns the current state.
     #[must_use]
     pub fn state(&self) -> &State {
         &self.state
     }
 
-    /// The last entry that is in it.
+    /// Returns the id of the last applied entry.
     pub(crate) fn applied(&self) -> Option<LogId> {
         self.applied
     }
 
-    /// The state of the newest snapshot, or an empty one.
+    /// Loads the latest snapshot, or starts with an empty state if there is none.
     ///
     /// # Errors
-    /// When the snapshot cannot be read or is damaged.
+    /// Fails if the snapshot cannot be read or is corrupt.
     pub fn open(publisher: Arc<Publisher>, snapshots: Arc<Snapshots>) -> io::Result<Self> {
         let mut machine = Self {
             platform: PhantomData,
@@ -76,13 +78,13 @@ impl<P: Platform> Machine<P> {
         self.publisher.replace(self.state.view());
     }
 
-    /// Applies one entry. Entries that only Raft reads leave the state alone.
+    /// Applies one entry. Blank and membership entries do not change the cluster state.
     pub(crate) fn apply_entry(&mut self, entry: &LogEntry) -> io::Result<Option<Applied>> {
         let applied = match &entry.payload {
             EntryPayload::Blank => None,
             EntryPayload::Normal(command) => {
                 let decoded = command.decode().map_err(|error| {
-                    io::Error::other(format!("entry {} was written by another version: {error}; update this manager", entry.log_id.index))
+                    io::Error::other(format!("entry {} was written by another version: {error}; upgrade this manager", entry.log_id.index))
                 })?;
                 Some(self.state.apply(entry.log_id.index, &decoded))
             }
@@ -118,7 +120,8 @@ impl<P: Platform> RaftStateMachine<Types<P>> for Machine<P> {
             }
             events.extend(applied.filter(|applied| !applied.events.is_empty()).map(Arc::new));
         }
-        // Whoever hears of an entry, by event or by answer, sees it in the view.
+        // Publish the view first, so that an entry is visible by the time its event or response
+        // arrives.
         self.publisher.publish(self.state.view(), events);
         for (responder, reply) in answers {
             responder.send(reply);
@@ -147,7 +150,8 @@ impl<P: Platform> RaftStateMachine<Types<P>> for Machine<P> {
     }
 }
 
-/// Makes a snapshot of the state as it was when this was made, beside the running machine.
+/// Builds a snapshot of the state at the time the builder was created, concurrently with the state
+/// machine.
 pub struct Builder<P = Tokio> {
     platform: PhantomData<P>,
     meta: SnapshotMeta,

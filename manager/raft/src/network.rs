@@ -1,13 +1,14 @@
-//! Messages between managers. They carry the cluster's id and the Raft id that the sender means, and are refused by anybody else, so that a
-//! manager that was made anew at an old address is never taken for the old one.
+//! The Raft transport between managers. Every message carries the cluster id and the Raft id of its
+//! intended recipient, and any other manager rejects it. A new manager at an old address is
+//! therefore never mistaken for its predecessor.
 //!
-//! - [`dial`]: what brings connections.
-//! - [`wire`]: from openraft's messages to ours.
-//! - [`client`]: the sending end, one channel for each peer.
-//! - [`service`]: the receiving end.
-//! - `contact`: says when a manager no longer answers, and when it does again.
-//! - `matched`: notices followers that lost what they had acknowledged.
-//! - [`pipeline`]: both ends of appends in a row.
+//! - [`dial`]: the trait that provides connections.
+//! - [`wire`]: the encoding of openraft's messages.
+//! - [`client`]: the sending side, with one channel per peer.
+//! - [`service`]: the receiving side.
+//! - `peer_health`: logs when a peer stops and resumes responding.
+//! - `log_reversion`: detects followers that lost acknowledged entries.
+//! - [`pipeline`]: both sides of pipelined appends.
 
 pub mod client;
 mod contact;

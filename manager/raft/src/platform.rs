@@ -1,5 +1,6 @@
-//! What the group runs on: openraft's runtime, and where work that blocks goes. [`Tokio`] in the product; a simulation brings a runtime of
-//! virtual time, so that this crate's log and machine run there as they are.
+//! Abstracts openraft's async runtime and the execution of blocking work. Production uses
+//! [`Tokio`]. A simulation supplies a runtime with virtual time, so that it can run this crate's
+//! log and state machine unchanged.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -8,19 +9,19 @@ use std::io;
 use openraft::AsyncRuntime;
 use openraft::impls::TokioRuntime;
 
-/// See the module. It is only a name, at no cost.
+/// The environment that Raft runs in. Implementations are zero-cost marker types.
 pub trait Platform: Debug + Clone + Copy + Default + Ord + Send + Sync + 'static {
     /// Tasks, timers and channels for openraft.
     type Runtime: AsyncRuntime;
 
-    /// Runs work that blocks on the disk beside the executor.
+    /// Runs blocking disk work without blocking the executor.
     fn beside<T, W>(work: W) -> impl Future<Output = io::Result<T>> + Send
     where
         T: Send + 'static,
         W: FnOnce() -> io::Result<T> + Send + 'static;
 }
 
-/// Real time and threads.
+/// The production platform, with real time and threads.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Tokio;
 

@@ -1,6 +1,7 @@
-//! The handle on this manager's Raft. A clone is cheap and means the same one.
+//! The handle to this manager's Raft instance.
 //!
-//! Opening and closing is here; what one does with it is in the files beside: [`propose`], [`membership`], [`leadership`], [`status`].
+//! This file covers startup and shutdown. The operations are in the submodules [`propose`],
+//! [`membership`], [`leadership`] and [`status`].
 
 pub mod config;
 pub mod error;
@@ -39,7 +40,8 @@ use identity::Identity;
 use leadership::Leadership;
 use vigil::Vigil;
 
-/// This manager's part of the group.
+/// A handle to this manager's member of the Raft group. Clones are cheap and refer to the same
+/// instance.
 #[derive(Clone)]
 pub struct Raft {
     inner: Arc<Inner>,
@@ -49,7 +51,7 @@ struct Inner {
     raft: openraft::Raft<Types, Machine>,
     log: LogStore,
     publisher: Arc<Publisher>,
-    /// From the state that was on the disk on, until somebody takes it.
+    /// A subscription that starts at the state loaded from disk, until it is taken.
     first: Mutex<Option<(Arc<View>, Subscription)>>,
     snapshots: Arc<Snapshots>,
     config: RaftConfig,
@@ -65,11 +67,12 @@ impl Drop for Inner {
 }
 
 impl Raft {
-    /// Starts the first manager of a new cluster: the group's only member. Repeating it after a crash is safe; on a directory that is part
-    /// of a group already, it is [`Raft::start`].
+    /// Starts the first manager of a new cluster as the only member of the group. It is safe to
+    /// repeat after a crash: on a directory that already belongs to a group, it is the same as
+    /// [`Raft::start`].
     ///
     /// # Errors
-    /// When the directory cannot be used, is another manager's, or is damaged.
+    /// Fails if the directory cannot be used, belongs to another manager, or is corrupt.
     pub async fn bootstrap(config: RaftConfig) -> Result<Self, StartError> {
         let (id, address) = (config.raft_id, config.address);
         let raft = Self::start(config).await?;
@@ -81,10 +84,10 @@ impl Raft {
         Ok(raft)
     }
 
-    /// Starts a manager again, or a new one that waits for the leader to add it.
+    /// Restarts a manager, or starts a new one that waits for the leader to add it.
     ///
     /// # Errors
-    /// When the directory cannot be used, is another manager's, or is damaged.
+    /// Fails if the directory cannot be used, belongs to another manager, or is corrupt.
     pub async fn start(config: RaftConfig) -> Result<Self, StartError> {
         let settings = Arc::new(config.timing.settings(&config.cluster_id)?);
         let opening = config.clone();
@@ -107,49 +110,51 @@ impl Raft {
         Ok(Self { inner: Arc::new(Inner { raft, log, publisher, first, snapshots, config, leadership, vigil, tasks }) })
     }
 
-    /// The newest state that this manager has applied. No I/O; on a follower, and on a leader that has just been replaced, it may be old:
-    /// [`Raft::barrier`] before it makes it exact.
+    /// Returns the latest state that this manager has applied, without any I/O. It may be stale on
+    /// a follower or on a leader that was just deposed. Call [`Raft::barrier`] first for a
+    /// linearizable read.
     #[must_use]
     pub fn view(&self) -> Arc<View> {
         self.inner.publisher.view()
     }
 
-    /// The newest state and what happens after it, without a gap.
+    /// Returns the latest state and a subscription to all later entries, with no gap between them.
     #[must_use]
     pub fn subscribe(&self) -> (Arc<View>, Subscription) {
         self.inner.publisher.subscribe()
     }
 
-    /// The same from the state on that this manager found on its disk, so that what the log adds to it at the start is not left out. Only the first
-    /// who asks gets that.
+    /// Like [`Raft::subscribe`], but starts at the state loaded from disk, so that it includes the
+    /// entries replayed at startup. This applies only to the first call.
     #[must_use]
     pub fn subscribe_from_start(&self) -> (Arc<View>, Subscription) {
         let first = self.inner.first.lock().unwrap_or_else(PoisonError::into_inner).take();
         first.unwrap_or_else(|| self.subscribe())
     }
 
-    /// The service that other managers call; `seats` answers new ones.
+    /// Returns the gRPC service that other managers call. `seats` handles membership requests from
+    /// new managers.
     #[must_use]
     pub fn service(&self, seats: Arc<dyn Seats>) -> RaftServer<Service> {
         let label = Label { cluster: self.inner.config.cluster_id, target: self.inner.config.raft_id };
         Service::new(label, self.inner.raft.clone(), self.inner.snapshots.clone(), self.inner.vigil.clone(), seats)
     }
 
-    /// Stops taking part and closes the log. What was acknowledged is on disk.
+    /// Stops Raft and closes the log. All acknowledged data is on disk.
     pub async fn shutdown(&self) {
-        // openraft waits for its last writes, however full the disk is.
+        // openraft waits for its last writes, which would block indefinitely on a full disk.
         self.inner.log.end_waiting();
         if let Err(error) = self.inner.raft.shutdown().await {
             tracing::warn!(%error, "raft did not stop cleanly");
         }
         self.inner.tasks.iter().for_each(JoinHandle::abort);
         let log = self.inner.log.clone();
-        // The writer's thread is waited for, so that the directory is free afterwards.
+        // Join the writer thread, so that the directory is unlocked afterward.
         let _ = tokio::task::spawn_blocking(move || log.stop()).await;
     }
 }
 
-/// What is opened before Raft runs.
+/// The storage components, which are opened before Raft starts.
 struct Opened {
     log: LogStore,
     publisher: Arc<Publisher>,
@@ -158,7 +163,7 @@ struct Opened {
 }
 
 impl Opened {
-    /// Blocks on the disk.
+    /// Opens the log, the snapshots and the state machine. Blocks on disk I/O.
     fn open(config: &RaftConfig) -> Result<Self, StartError> {
         let directory = StartError::directory(&config.dir);
         let disk = Arc::new(Directory::open(&config.dir).map_err(directory)?);

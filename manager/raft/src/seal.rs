@@ -1,8 +1,9 @@
-//! What seals the files of the log and the snapshots, so that a disk alone says nothing. It knows keys, and neither where they are kept nor
-//! who may have them: that is the daemon's.
+//! Encryption at rest for the log and the snapshots. This module only uses keys; storing them and
+//! controlling access to them is up to the daemon.
 //!
-//! AES-256-GCM-SIV with random nonces: a nonce that comes twice would only show that the same was sealed twice. What is sealed names its key,
-//! so that files of several keys can stand side by side while a newer one takes over.
+//! The cipher is AES-256-GCM-SIV with random nonces, so a repeated nonce would only reveal that the
+//! same plaintext was encrypted twice. Every ciphertext starts with the number of its key, so that
+//! files with different keys can coexist during a key rotation.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,20 +11,20 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 
-/// Bytes of a key's number, before everything that it sealed.
+/// The length of the key number that precedes every ciphertext.
 const NUMBER: usize = 4;
-/// Bytes of the proof at the end that nothing was changed.
+/// The length of the authentication tag.
 const TAG: usize = 16;
-/// Bytes that sealing adds.
+/// The number of bytes that encryption adds.
 pub const OVERHEAD: usize = NUMBER + NONCE_LEN + TAG;
 
-/// One key.
+/// A numbered encryption key.
 pub struct Key {
     number: u32,
     cipher: LessSafeKey,
 }
 
-/// Hides the key.
+/// Omits the key material.
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Key({})", self.number)
@@ -31,23 +32,23 @@ impl fmt::Debug for Key {
 }
 
 impl Key {
-    /// The key of a number, which no other key of the same ring has.
+    /// Creates a key. `number` must be unique within the keyring.
     ///
     /// # Panics
-    /// Never: the length is that of the cipher.
+    /// Never panics, because the secret has the cipher's key length.
     #[must_use]
-    #[expect(clippy::expect_used, reason = "32 bytes are what the cipher takes")]
+    #[expect(clippy::expect_used, reason = "the cipher takes a 32-byte key")]
     pub fn new(number: u32, secret: &[u8; 32]) -> Self {
-        let key = UnboundKey::new(&AES_256_GCM_SIV, secret).expect("256 bits");
+        let key = UnboundKey::new(&AES_256_GCM_SIV, secret).expect("the key is 256 bits long");
         Self { number, cipher: LessSafeKey::new(key) }
     }
 
-    /// Seals a content. It opens only for who says the same of its `place`.
+    /// Encrypts `content`. `place` is associated data that must be the same for decryption.
     ///
     /// # Panics
-    /// Never: the cipher takes up to 64 GiB at once.
+    /// Panics if `content` exceeds the cipher's limit of 64 GiB, which no caller comes close to.
     #[must_use]
-    #[expect(clippy::expect_used, reason = "nothing here is that large")]
+    #[expect(clippy::expect_used, reason = "no input is anywhere near 64 GiB")]
     pub fn seal(&self, place: &[u8], content: &[u8]) -> Vec<u8> {
         let nonce: [u8; NONCE_LEN] = rand::random();
         let mut sealed = Vec::with_capacity(content.len() + OVERHEAD);
@@ -56,11 +57,12 @@ impl Key {
         sealed.extend_from_slice(content);
         let body = &mut sealed[NUMBER + NONCE_LEN..];
         let tag = self.cipher.seal_in_place_separate_tag(Nonce::assume_unique_for_key(nonce), Aad::from(place), body);
-        sealed.extend_from_slice(tag.expect("it is not that large").as_ref());
+        sealed.extend_from_slice(tag.expect("the input is below 64 GiB").as_ref());
         sealed
     }
 
-    /// What was sealed with this key for that place; none when it was not, or was changed since.
+    /// Decrypts data. Returns `None` if it was encrypted with another key or other associated data,
+    /// or was modified.
     #[must_use]
     pub fn open(&self, place: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
         let (nonce, body) = sealed.get(NUMBER..)?.split_first_chunk::<NONCE_LEN>()?;
@@ -71,7 +73,8 @@ impl Key {
     }
 }
 
-/// The keys of a manager, shared by all who seal for it. Without any, nothing is sealed.
+/// A manager's encryption keys. Clones share the keys. If there are none, data is stored as
+/// plaintext.
 #[derive(Debug, Clone, Default)]
 pub struct Seals {
     ring: Arc<ArcSwap<Ring>>,
@@ -79,64 +82,66 @@ pub struct Seals {
 
 #[derive(Debug, Default)]
 struct Ring {
-    /// The last one seals.
+    /// The last key is used for encryption.
     keys: Vec<Arc<Key>>,
-    /// Whether nothing that counts is open: what is, somebody else has put there.
+    /// Whether all valid data is encrypted, so that any plaintext must have been written by
+    /// something else.
     is_all_sealed: bool,
 }
 
-/// Why something is not taken from the disk.
+/// An error from decrypting data on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SealError {
-    /// There is no such key.
-    #[error("it is sealed with the key {0}, which this manager does not have")]
+    /// The keyring does not have the key.
+    #[error("it is encrypted with key {0}, which this manager does not have")]
     NoKey(u32),
-    /// It does not open.
-    #[error("its seal is broken: it was changed after it was written, or stood elsewhere")]
+    /// The ciphertext failed authentication.
+    #[error("its encrypted data failed authentication, so it was modified or moved after it was written")]
     Broken,
-    /// It has no seal.
-    #[error("it is not sealed, as all that this manager writes: somebody else has put it there")]
+    /// The data is not encrypted, although encryption is required.
+    #[error("it is not encrypted, so this manager did not write it")]
     Open,
 }
 
 impl Seals {
-    /// From now on these keys count, and the last one seals.
+    /// Replaces the keys. The last one is used for encryption.
     pub fn replace(&self, keys: impl IntoIterator<Item = Key>, is_all_sealed: bool) {
         self.ring.store(Arc::new(Ring { keys: keys.into_iter().map(Arc::new).collect(), is_all_sealed }));
     }
 
-    /// The key that seals.
+    /// Returns the key that is used for encryption.
     #[must_use]
     pub fn newest(&self) -> Option<Arc<Key>> {
         self.ring.load().keys.last().cloned()
     }
 
-    /// Whether something with that seal, or with none, is as it would be written now.
+    /// Returns whether new data would be written with this key number, where `None` means
+    /// plaintext.
     #[must_use]
     pub fn is_newest(&self, number: Option<u32>) -> bool {
         self.newest().map(|key| key.number) == number
     }
 
-    /// What was sealed for that place.
+    /// Decrypts data with the key that it names. `place` is the associated data.
     ///
     /// # Errors
-    /// When its key is not here or its seal is broken.
+    /// Fails if the key is missing or authentication fails.
     pub fn open(&self, place: &[u8], sealed: &[u8]) -> Result<Vec<u8>, SealError> {
         let number = number(sealed).ok_or(SealError::Broken)?;
         let key = self.ring.load().keys.iter().find(|key| key.number == number).cloned();
         key.ok_or(SealError::NoKey(number))?.open(place, sealed).ok_or(SealError::Broken)
     }
 
-    /// Whether something without a seal may count.
+    /// Checks that plaintext data is acceptable.
     ///
     /// # Errors
-    /// When all that counts is sealed.
+    /// Fails if all valid data is known to be encrypted.
     pub fn take_open(&self) -> Result<(), SealError> {
         if self.ring.load().is_all_sealed { Err(SealError::Open) } else { Ok(()) }
     }
 }
 
-/// The number of the key that something was sealed with.
+/// Returns the number of the key that a ciphertext was encrypted with.
 #[must_use]
 pub fn number(sealed: &[u8]) -> Option<u32> {
     sealed.first_chunk::<NUMBER>().map(|number| u32::from_le_bytes(*number))
@@ -155,7 +160,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_sealed_opens_at_its_place_alone_and_only_untouched(content: Vec<u8>, place: Vec<u8>, at: usize, bit in 0..8) {
+        fn decryption_needs_the_same_associated_data_and_ciphertext(content: Vec<u8>, place: Vec<u8>, at: usize, bit in 0..8) {
             let seals = seals(&[1, 2]);
             let mut sealed = seals.newest().unwrap().seal(&place, &content);
             prop_assert_eq!(sealed.len(), content.len() + OVERHEAD);
@@ -167,7 +172,7 @@ mod tests {
         }
 
         #[test]
-        fn opening_never_panics(sealed: Vec<u8>) {
+        fn decrypting_never_panics(sealed: Vec<u8>) {
             let _ = seals(&[1]).open(b"", &[&1_u32.to_le_bytes()[..], &sealed].concat());
             let _ = seals(&[1]).open(b"", &sealed);
         }

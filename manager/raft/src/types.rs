@@ -1,4 +1,4 @@
-//! The types that openraft is instantiated with: what an entry carries, what an apply answers, who a member is.
+//! The type configuration for openraft: the entry payload, the apply response and the member types.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -15,8 +15,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::platform::{Platform, Tokio};
 use crate::raft::propose::Committed;
 
-/// The group's types: an entry is an encoded [`Command`], an answer is what the state made of it. Only the runtime differs between
-/// platforms: entries, votes and snapshots are of the same types on all of them.
+/// The openraft type configuration. An entry carries an encoded [`Command`], and the response is
+/// the result of applying it. Only the runtime differs between platforms; entries, votes and
+/// snapshots have the same types on all of them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Types<P = Tokio>(PhantomData<P>);
 
@@ -42,18 +43,19 @@ impl<P: Platform> RaftTypeConfig for Types<P> {
     type ErrorSource = BoxedErrorSource;
 }
 
-/// Names one entry of the log: who led when it was written, and its index.
+/// Identifies a log entry by the leader that wrote it and its index.
 pub type LogId = openraft::type_config::alias::LogIdOf<Types>;
-/// One entry of the log.
+/// A log entry.
 pub type LogEntry = openraft::type_config::alias::EntryOf<Types>;
-/// A vote, or a leader's confirmed one.
+/// A vote, which is marked as committed once its candidate is the leader.
 pub type Vote = openraft::type_config::alias::VoteOf<Types>;
-/// The members that a log index stands for.
+/// The membership as of a log id.
 pub type StoredMembership = openraft::type_config::alias::StoredMembershipOf<Types>;
-/// What a snapshot covers.
+/// The metadata of a snapshot: its last log id and membership.
 pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<Types>;
 
-/// An [`Entry`] as it is written. It is encoded once, when it is proposed, and goes through log and network as it is.
+/// An encoded [`Entry`]. It is encoded once, when it is proposed, and passes through the log and
+/// the network unchanged.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Command(Bytes);
 
@@ -61,30 +63,30 @@ impl Command {
     /// Encodes an entry.
     ///
     /// # Errors
-    /// When the entry cannot be encoded, which no entry of our types does.
+    /// Fails if the entry cannot be encoded, which does not happen with our types.
     pub fn encode(entry: &Entry) -> Result<Self, rmp_serde::encode::Error> {
         let mut bytes = Vec::new();
         stored::write(&mut bytes, entry)?;
-        // It is kept for long, so without the room that it has grown into.
+        // The buffer is long-lived, so drop its excess capacity.
         Ok(Self(bytes.into_boxed_slice().into()))
     }
 
-    /// The entry again.
+    /// Decodes the entry.
     ///
     /// # Errors
-    /// When another version wrote something that this one does not know.
+    /// Fails if another version wrote something that this version does not support.
     pub fn decode(&self) -> Result<Entry, rmp_serde::decode::Error> {
         stored::read(&self.0)
     }
 
-    /// Encoded size, in bytes.
+    /// Returns the encoded size in bytes.
     pub(crate) fn size(&self) -> usize {
         self.0.len()
     }
 }
 
 impl fmt::Debug for Command {
-    // Entries hold secrets: only the size is shown.
+    // Entries contain secrets, so show only the size.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Command({} bytes)", self.0.len())
     }
@@ -121,11 +123,13 @@ impl<'de> Deserialize<'de> for Command {
     }
 }
 
-/// What the state made of an entry; none for entries that only Raft reads. It never leaves its manager.
+/// The result of applying an entry, or `None` for blank and membership entries. It is never sent to
+/// another manager.
 #[derive(Debug, Clone, Default)]
 pub struct Reply(pub Option<Committed>);
 
-// openraft asks for serde of answers, for applications that send them on. Ours do not.
+// openraft requires serde for responses, because some applications forward them. Ours are never
+// forwarded.
 impl Serialize for Reply {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_unit()
@@ -138,7 +142,7 @@ impl<'de> Deserialize<'de> for Reply {
     }
 }
 
-/// About how many bytes an entry takes in a message or in the log.
+/// Returns the approximate size of an entry in a message or in the log.
 pub(crate) fn entry_size(entry: &LogEntry) -> usize {
     const FRAME: usize = 64;
     FRAME

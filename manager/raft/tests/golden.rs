@@ -1,4 +1,5 @@
-//! What earlier versions wrote is read for ever, and what they knew is still written as they did.
+//! Checks that data written by earlier versions can still be read, and that data they support is
+//! still written in the same way.
 
 use std::fs;
 
@@ -21,12 +22,13 @@ fn the_log_of_each_earlier_version_is_read() {
     }
 }
 
-/// So an earlier version in the same cluster can read it: a field that came later is written only once somebody uses it.
+/// An earlier version in the same cluster must be able to read the state, so a newer field is only
+/// written once it is used.
 #[test]
 fn the_state_of_each_earlier_version_is_written_as_it_was() {
     for written in cluster_golden::written("snapshot") {
         let bytes = fs::read(&written).unwrap();
-        assert!(State::decode(&bytes).unwrap().encode() == bytes, "{} is written otherwise now", written.display());
+        assert!(State::decode(&bytes).unwrap().encode() == bytes, "{} is written differently now", written.display());
     }
 }
 

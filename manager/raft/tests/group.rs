@@ -1,4 +1,5 @@
-//! Several managers over real gRPC on loopback: elections, failover, catching up, membership.
+//! Tests of several managers over real gRPC on loopback: elections, failover, catching up and
+//! membership.
 
 #[path = "support/group.rs"]
 mod group;
@@ -28,7 +29,7 @@ async fn nothing_acknowledged_is_lost_when_the_leader_is_killed() {
     }
     let old = group.leader().await.id;
     group.kill(old).await;
-    // The next write is taken by another leader.
+    // Another leader accepts the next write.
     group.propose(&node(100, 0)).await;
     assert_ne!(group.leader().await.id, old);
     group.restart(old).await;
@@ -39,7 +40,7 @@ async fn nothing_acknowledged_is_lost_when_the_leader_is_killed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_process_died_is_replaced_without_waiting_for_its_lease() {
-    // By the lease alone, nobody could be elected within the test's patience.
+    // With these timeouts, waiting for the lease would exceed the test's timeout.
     let timing = Timing { election_min: 2 * group::PATIENCE, election_max: 3 * group::PATIENCE, ..Timing::default() };
     let mut group = Group::with(3, timing).await;
     for round in 0..3 {
@@ -60,7 +61,7 @@ async fn an_idle_group_keeps_its_leader() {
         tokio::time::sleep(Duration::from_millis(100)).await;
         group.propose(&node(number, 0)).await;
     }
-    assert_eq!(*group.leader().await.raft().leadership().borrow(), before, "nobody was elected meanwhile");
+    assert_eq!(*group.leader().await.raft().leadership().borrow(), before, "no election took place");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -76,7 +77,7 @@ async fn a_manager_that_is_down_is_called_now_and_then() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     let each = since.elapsed() / 10;
-    assert!(each > Duration::from_millis(20), "its refusing port is tried every {each:?}");
+    assert!(each > Duration::from_millis(20), "its closed port is dialed every {each:?}");
     group.restart(down).await;
     shows(group.manager(down).raft(), "node 1", |view| view.node(node_id(1)).is_some()).await;
 }
@@ -106,7 +107,7 @@ async fn a_manager_far_behind_and_a_new_one_get_a_snapshot() {
     let behind = if leader == behind { 3 } else { behind };
     group.kill(behind).await;
     for number in 0..300 {
-        // Large enough to need several pieces.
+        // Make the snapshot large enough to need several chunks.
         group.propose(&node(number, 4_000)).await;
     }
     let leader = group.leader().await.raft();
@@ -115,7 +116,7 @@ async fn a_manager_far_behind_and_a_new_one_get_a_snapshot() {
     group.restart(behind).await;
     shows(group.manager(behind).raft(), "301 nodes", |view| view.node_count() == 301).await;
 
-    // One that lost its disk comes back as somebody else.
+    // A manager that lost its disk rejoins with a new id.
     let mut lost = group.take(behind);
     group.leader().await.raft().remove(behind).await.expect("removed");
     let renewed = tokio::task::spawn_blocking(move || {
@@ -146,10 +147,10 @@ async fn one_manager_founds_the_group_anew_and_the_old_ones_cannot_disturb_it() 
         alone
     })
     .await
-    .expect("founded anew");
+    .expect("forced a new cluster");
     assert_eq!(alone.leader().await.raft().view().node_count(), 51);
     let term = alone.leader().await.raft().leadership().borrow().term;
-    // A majority of the old group comes back, and still counts the survivor as one of its own.
+    // A majority of the old group comes back and still lists the survivor as a member.
     for id in [1, 3] {
         group.restart(id).await;
     }
@@ -223,7 +224,7 @@ async fn a_subscriber_sees_every_event_once_and_in_order() {
         let Some(Feed::Applied(applied)) = feed.next().await else { panic!("no gap is expected") };
         assert!(applied.index > view.index());
         for event in &applied.events {
-            let Object::Node(node) = &event.object else { panic!("only nodes are made") };
+            let Object::Node(node) = &event.object else { panic!("only nodes are created") };
             seen.push(node.id);
         }
     }
@@ -243,10 +244,10 @@ async fn a_directory_serves_one_manager_only() {
     let group = Group::new(1).await;
     let manager = &group.managers[0];
     let used = Raft::start(config(1, manager.address, manager.dir.path(), Timing::default())).await;
-    assert!(matches!(used, Err(StartError::Directory { .. })), "it runs already");
+    assert!(matches!(used, Err(StartError::Directory { .. })), "the directory is in use");
     manager.raft().shutdown().await;
     let other = Raft::start(config(2, manager.address, manager.dir.path(), Timing::default())).await;
-    assert!(matches!(other, Err(StartError::Identity { .. })), "it is manager 1's");
+    assert!(matches!(other, Err(StartError::Identity { .. })), "the directory belongs to manager 1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -272,11 +273,12 @@ async fn a_manager_whose_disk_was_set_back_stops_nobody_else() {
     }
     let goes_on = group.leader().await.raft();
     assert_eq!(goes_on.view().node_count(), 30);
-    assert_eq!(group.manager(leader).raft().progress().stopped, None, "the leader did not take it for a defect of its own");
+    assert_eq!(group.manager(leader).raft().progress().stopped, None, "the leader must not treat the reversion as its own bug");
 }
 
-/// The manager that came back stands for election again and again when the leader dies, and must leave room for the other, whose log is
-/// longer: it has seen a leader, so it notices the loss as fast as anybody, but nobody can vote for it.
+/// When the leader dies, a manager that just came back with a shorter log keeps starting elections
+/// that it cannot win. It detects the failure as quickly as the other manager, and must back off so
+/// that the other one can be elected.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_manager_that_came_back_behind_does_not_keep_the_other_from_being_elected() {
     let mut group = Group::new(3).await;

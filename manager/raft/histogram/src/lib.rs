@@ -1,56 +1,58 @@
-//! Stands in for the crate of the same name, which openraft always feeds and only its feature `runtime-stats` reads. That crate makes tables
-//! for all its resolutions at the first sample and keeps them: 26 MiB, more than half of what an idle manager held (docs/performance.md).
+//! A no-op replacement for the crate of the same name. openraft always records samples into that
+//! crate, but only reads them with its `runtime-stats` feature. The real crate allocates tables for
+//! all resolutions on the first sample and never frees them: 26 MiB, more than half the memory of
+//! an idle manager.
 //!
-//! This one has the part of the interface that openraft compiles against and keeps nothing. The root manifest patches it in; it goes when a
-//! release of openraft can do without.
+//! This stub provides the part of the API that openraft compiles against and stores nothing. The
+//! root manifest patches it in. Remove it once an openraft release makes the dependency optional.
 
 use std::fmt;
 use std::marker::PhantomData;
 
-/// Takes samples and forgets them.
+/// A histogram that discards all samples.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Histogram<T = ()>(PhantomData<T>);
 
 impl<T> Histogram<T> {
-    /// One without samples, as it stays.
+    /// Creates a histogram, which always stays empty.
     #[must_use]
     pub const fn new() -> Self {
         Self(PhantomData)
     }
 
-    /// A sample.
+    /// Discards a sample.
     pub const fn record(&mut self, _: u64) {}
 
-    /// Many equal samples.
+    /// Discards several equal samples.
     pub const fn record_n(&mut self, _: u64, _: u64) {}
 
-    /// Of no samples.
+    /// Returns empty statistics.
     #[must_use]
     pub fn percentile_stats(&self) -> PercentileStats {
         PercentileStats::default()
     }
 }
 
-/// What a histogram tells: the number of samples, and below which value so many percent of them lie.
+/// The sample count and percentiles of a histogram.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PercentileStats {
     /// Number of samples.
     pub samples: u64,
-    /// 0.1 percent.
+    /// The 0.1th percentile.
     pub p0_1: u64,
-    /// 1 percent.
+    /// The 1st percentile.
     pub p1: u64,
-    /// 5 percent.
+    /// The 5th percentile.
     pub p5: u64,
-    /// 10 percent.
+    /// The 10th percentile.
     pub p10: u64,
-    /// 50 percent.
+    /// The 50th percentile.
     pub p50: u64,
-    /// 90 percent.
+    /// The 90th percentile.
     pub p90: u64,
-    /// 99 percent.
+    /// The 99th percentile.
     pub p99: u64,
-    /// 99.9 percent.
+    /// The 99.9th percentile.
     pub p99_9: u64,
 }
 
@@ -60,18 +62,18 @@ impl fmt::Display for PercentileStats {
     }
 }
 
-/// A drawing of histograms: empty.
+/// A chart of histograms. It is always empty.
 #[derive(Debug, Clone, Default)]
 pub struct AsciiChart;
 
 impl AsciiChart {
-    /// An empty one.
+    /// Creates an empty chart.
     #[must_use]
     pub const fn new() -> Self {
         Self
     }
 
-    /// Stays empty.
+    /// Returns the chart unchanged.
     #[must_use]
     pub fn add<T>(self, _: &str, _: Histogram<T>) -> Self {
         self

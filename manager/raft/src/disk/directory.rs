@@ -1,4 +1,4 @@
-//! The real disk: a directory with mode 0700.
+//! The production [`Disk`]: a directory with mode 0700.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
@@ -7,32 +7,33 @@ use std::path::{Path, PathBuf};
 
 use super::{Disk, DiskFile};
 
-/// Bytes of zeros written at once.
+/// The number of zero bytes per write when filling a new file.
 const ZEROS: usize = 1 << 18;
 
 /// A directory on a real disk.
 #[derive(Debug)]
 pub struct Directory {
     path: PathBuf,
-    /// Held for as long as the log is open: two processes on one log would ruin it.
+    /// Held while the log is open, because two processes using one log would corrupt it.
     _lock: Option<File>,
 }
 
 impl Directory {
-    /// Opens the directory, made with mode 0700 when it is missing.
+    /// Opens and locks the directory, creating it with mode 0700 if it does not exist.
     ///
     /// # Errors
-    /// Whatever the system says; `WouldBlock` when another process has it open.
+    /// Returns any I/O error, or `WouldBlock` if another process has the directory open.
     pub fn open(path: &Path) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(path)?;
-        // A directory from a backup may have come back with wider rights.
+        // A directory restored from a backup may have broader permissions.
         fs::set_permissions(path, fs::Permissions::from_mode(0o700))?;
         let lock = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path.join("lock"))?;
         rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive)?;
         Ok(Self { path: path.to_owned(), _lock: Some(lock) })
     }
 
-    /// The same directory without the lock: for files that are only replaced as a whole, by who may outlive the log for a moment.
+    /// Returns a handle to the same directory that does not hold the lock. It is for files that are
+    /// only replaced atomically, by code that may briefly outlive the log.
     #[must_use]
     pub fn without_lock(&self) -> Self {
         Self { path: self.path.clone(), _lock: None }
@@ -42,14 +43,15 @@ impl Directory {
         self.path.join(name)
     }
 
-    /// Makes names durable.
+    /// Makes the directory entries durable.
     fn sync(&self) -> io::Result<()> {
         File::open(&self.path)?.sync_all()
     }
 
     fn fill(&self, name: &str, size: u64) -> io::Result<File> {
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(0o600).open(self.file(name))?;
-        // Space first, all or nothing; then real zeros: overwriting them later needs no new block and no journal commit.
+        // Allocate the space first, all or nothing. Then write real zeros, so that overwriting them
+        // later needs no block allocation and no journal commit.
         if size > 0 {
             rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, size)?;
         }
@@ -87,7 +89,8 @@ impl Disk for Directory {
         match self.fill(name, size) {
             Ok(file) => Ok(Box::new(file)),
             Err(error) => {
-                // What was taken goes back: half a file helps nobody. The first error is the one that tells.
+                // Remove the partial file to free its space. The original error is the one worth
+                // reporting.
                 let _ = fs::remove_file(self.file(name));
                 Err(error)
             }

@@ -1,25 +1,27 @@
-//! The body of a frame: its records, under a seal when this manager has a key.
+//! The body of a frame: its records, encrypted if this manager has a key.
 //!
-//! What is sealed stands there as one record of a kind of its own. Earlier versions do not know that kind and refuse the log; frames of another
-//! layout they would take for the torn end of it, and wipe them.
+//! An encrypted body is stored as a single record of a dedicated kind. Earlier versions do not
+//! recognize that kind and refuse to open the log. With a new frame layout instead, they would
+//! mistake the frames for a torn write and erase them.
 
 use std::borrow::Cow;
 
 use crate::seal::{self, SealError, Seals};
 
-/// Kind of the record; those of [`super::record`] are other numbers.
+/// The record kind of an encrypted body. It differs from all kinds in [`super::record`].
 const SEALED: u8 = 6;
-/// Kind (1 byte) and length (4 bytes), as before every record.
+/// The length of a record header: kind (1 byte) and length (4 bytes).
 const HEAD: usize = 5;
-/// Bytes that a seal adds to a body.
+/// The number of bytes that encryption adds to a body.
 pub const OVERHEAD: usize = HEAD + seal::OVERHEAD;
 
-/// Which frame it is: what was sealed for one does not open in another.
+/// Identifies a frame. It is used as associated data, so that a body cannot be decrypted in any
+/// other frame.
 #[derive(Debug, Clone, Copy)]
 pub struct Place {
-    /// Of the frame.
+    /// The frame's sequence number.
     pub sequence: u64,
-    /// Of its segment.
+    /// The salt of the frame's segment.
     pub salt: u32,
 }
 
@@ -32,7 +34,7 @@ impl Place {
     }
 }
 
-/// Appends a body to a frame that was begun.
+/// Appends a body to a started frame.
 pub fn write(frame: &mut Vec<u8>, records: &[u8], place: Place, seals: &Seals) {
     let Some(key) = seals.newest() else { return frame.extend_from_slice(records) };
     let sealed = key.seal(&place.bytes(), records);
@@ -42,10 +44,10 @@ pub fn write(frame: &mut Vec<u8>, records: &[u8], place: Place, seals: &Seals) {
     frame.extend_from_slice(&sealed);
 }
 
-/// The records of a body.
+/// Returns the records in a body, decrypting them if necessary.
 ///
 /// # Errors
-/// When they are sealed and do not open, or should be sealed and are not.
+/// Fails if decryption fails, or if the body is plaintext and encryption is required.
 pub fn read<'a>(body: &'a [u8], place: Place, seals: &Seals) -> Result<Cow<'a, [u8]>, SealError> {
     match body {
         [SEALED, rest @ ..] => seals.open(&place.bytes(), rest.get(HEAD - 1..).unwrap_or_default()).map(Cow::Owned),
@@ -85,7 +87,7 @@ mod tests {
         }
     }
 
-    /// So an earlier version says that it cannot read the log, and touches nothing.
+    /// This makes an earlier version report that it cannot read the log, without modifying it.
     #[test]
     fn a_sealed_body_is_one_record_of_an_unknown_kind() {
         let (seals, mut records, mut body) = (Seals::default(), Vec::new(), Vec::new());
@@ -95,6 +97,6 @@ mod tests {
         assert_eq!(body.len(), records.len() + OVERHEAD);
         let mut rest = &body[..];
         assert!(Record::decode(&mut rest).unwrap_err().to_string().contains("unknown kind 6"));
-        assert!(rest.is_empty(), "its length is that of the body");
+        assert!(rest.is_empty(), "the record spans the whole body");
     }
 }

@@ -1,6 +1,7 @@
-//! What the log says, as a value: votes, marks, and the entries that are not purged. Recovery builds it from records; the store keeps it up.
+//! The in-memory contents of the log: the vote, the commit and purge markers, and the unpurged
+//! entries. Recovery builds them from records, and the store keeps them up to date.
 //!
-//! Pure: the same records in the same order give the same contents.
+//! This module is pure: the same records in the same order produce the same contents.
 
 use std::collections::VecDeque;
 use std::ops::{Bound, RangeBounds};
@@ -11,20 +12,20 @@ use crate::types::{LogEntry, LogId, Vote, entry_size};
 /// The contents of a log.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Contents {
-    /// The newest vote.
+    /// The latest vote.
     pub vote: Option<Vote>,
     /// Entries up to this one are known to be committed.
     pub committed: Option<LogId>,
     /// The last entry that was purged.
     pub purged: Option<LogId>,
-    /// The entries after it, without a gap.
+    /// The contiguous entries after `purged`.
     entries: VecDeque<LogEntry>,
-    /// About how many bytes the entries take.
+    /// The approximate size of the entries in bytes.
     bytes: usize,
 }
 
 impl Contents {
-    /// Takes one record in.
+    /// Applies one record.
     pub fn take(&mut self, record: Record) {
         match record {
             Record::Entry(entry) => self.append(entry),
@@ -35,19 +36,19 @@ impl Contents {
         }
     }
 
-    /// The id of the newest entry, purged or not.
+    /// Returns the id of the last entry, even if it was purged.
     #[must_use]
     pub fn last(&self) -> Option<LogId> {
         self.entries.back().map(|entry| entry.log_id).or(self.purged)
     }
 
-    /// About how many bytes the entries take.
+    /// Returns the approximate size of the entries in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The entries whose index is in `range`.
+    /// Returns the entries whose index is in `range`.
     pub fn range(&self, range: &impl RangeBounds<u64>) -> impl Iterator<Item = &LogEntry> {
         let first = self.first();
         let place = |index: u64| usize::try_from(index.saturating_sub(first)).unwrap_or(usize::MAX).min(self.entries.len());
@@ -64,12 +65,13 @@ impl Contents {
         self.entries.range(from..to.max(from))
     }
 
-    /// Index of the first entry, or where it would be.
+    /// Returns the index of the first entry, or the next index if there are no entries.
     fn first(&self) -> u64 {
         self.entries.front().map_or_else(|| self.purged.map_or(0, |id| id.index + 1), |entry| entry.log_id.index)
     }
 
-    /// An entry that is there already was written anew, for its seal: what is after it stays.
+    /// Appends an entry. A duplicate of an existing entry comes from re-encryption, and does not
+    /// truncate the entries after it.
     fn append(&mut self, entry: LogEntry) {
         let index = entry.log_id.index;
         if self.range(&(index..=index)).any(|known| known.log_id == entry.log_id) {
@@ -80,7 +82,7 @@ impl Contents {
         self.entries.push_back(entry);
     }
 
-    /// Takes back the entries from index `from` on.
+    /// Removes the entries at index `from` and later.
     fn truncate(&mut self, from: u64) {
         while let Some(entry) = self.entries.pop_back_if(|entry| entry.log_id.index >= from) {
             self.bytes -= entry_size(&entry);

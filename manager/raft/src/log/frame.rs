@@ -1,26 +1,27 @@
-//! Frames: what one write and one `fdatasync` make durable together.
+//! Frames: the unit that one write and one `fdatasync` make durable.
 //!
-//! Only one frame is ever in flight, and the next one is written when it is durable. So a bad frame with a good one after it is damage, and
-//! a bad frame with nothing after it is a write that was cut off, of which nobody was told that it happened.
+//! At most one frame is in flight; the next one is written only after the previous one is durable.
+//! An invalid frame followed by a valid one therefore means corruption. An invalid frame at the end
+//! of the log is a torn write, which was never acknowledged.
 //!
-//! Layout, little endian: magic `CLF1`, CRC-32C of the segment's salt and all that follows, length of the body (4 bytes), sequence number
-//! (8 bytes), body.
+//! Layout (little endian): magic `CLF1`, CRC-32C of the rest of the frame seeded with the segment's
+//! salt, body length (4 bytes), sequence number (8 bytes), body.
 
-/// First bytes of a frame.
+/// The first bytes of every frame.
 const MAGIC: [u8; 4] = *b"CLF1";
-/// Bytes before the body.
+/// The length of the frame header.
 pub const HEAD: usize = 20;
 
-/// Starts a frame: room for the head, then records are appended to it.
+/// Returns a buffer with space for the frame header. The caller appends records to it.
 #[must_use]
 pub fn start() -> Vec<u8> {
     vec![0; HEAD]
 }
 
-/// Fills in the head of a frame that [`start`] began.
+/// Fills in the header of a frame created by [`start`].
 ///
 /// # Panics
-/// Never: a frame holds one batch, whose size the writer bounds far below 4 GiB.
+/// Does not panic for such a frame. It holds one batch, which the writer limits to far below 4 GiB.
 pub fn seal(frame: &mut [u8], sequence: u64, salt: u32) {
     let length = u32::try_from(frame.len() - HEAD).unwrap_or(u32::MAX);
     frame[..4].copy_from_slice(&MAGIC);
@@ -30,16 +31,17 @@ pub fn seal(frame: &mut [u8], sequence: u64, salt: u32) {
     frame[4..8].copy_from_slice(&sum.to_le_bytes());
 }
 
-/// A frame read back.
+/// A decoded frame.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Frame<'a> {
-    /// Its number: one more than that of the frame before it.
+    /// The sequence number, one higher than that of the previous frame.
     pub sequence: u64,
-    /// Its records.
+    /// The encoded records.
     pub body: &'a [u8],
 }
 
-/// The frame at the start of `bytes`, when a whole and valid one of a segment with this salt is there.
+/// Returns the frame at the start of `bytes`, if it is complete and its checksum is valid for
+/// `salt`.
 #[must_use]
 pub fn read(bytes: &[u8], salt: u32) -> Option<Frame<'_>> {
     let word = |at: usize| Some(u32::from_le_bytes(bytes.get(at..at + 4)?.try_into().ok()?));
@@ -54,7 +56,8 @@ pub fn read(bytes: &[u8], salt: u32) -> Option<Frame<'_>> {
     Some(Frame { sequence: u64::from_le_bytes(bytes.get(12..HEAD)?.try_into().ok()?), body: &bytes[HEAD..end] })
 }
 
-/// Whether a valid frame with a number above `sequence` starts anywhere in `bytes`.
+/// Returns whether a valid frame with a sequence number above `sequence` starts anywhere in
+/// `bytes`.
 #[must_use]
 pub fn any_after(bytes: &[u8], sequence: u64, salt: u32) -> bool {
     bytes
@@ -80,10 +83,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn reading_gives_back_what_was_sealed(body: Vec<u8>, sequence: u64, after: Vec<u8>) {
+        fn a_frame_round_trips(body: Vec<u8>, sequence: u64, after: Vec<u8>) {
             let bytes = [frame(&body, sequence), after].concat();
             prop_assert_eq!(read(&bytes, SALT), Some(Frame { sequence, body: &body }));
-            prop_assert_eq!(read(&bytes, SALT + 1), None, "it is of another segment");
+            prop_assert_eq!(read(&bytes, SALT + 1), None, "the frame belongs to another segment");
         }
 
         #[test]

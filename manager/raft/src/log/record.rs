@@ -1,4 +1,5 @@
-//! What one record of the log says. Kinds are numbered by hand: a number is never used again for something else.
+//! The records of the log and their encoding. Kind numbers are assigned explicitly and must never
+//! be reused.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -9,15 +10,15 @@ use crate::types::{LogEntry, LogId, Vote};
 /// One record.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Record {
-    /// An entry, at the index that it names.
+    /// A log entry, which contains its own index.
     Entry(LogEntry),
-    /// The vote; the newest counts.
+    /// A vote. The latest one wins.
     Vote(Vote),
-    /// Entries after this one are taken back; all of them when none.
+    /// Removes the entries after this one, or all entries if `None`.
     Truncate(Option<LogId>),
-    /// Entries up to this one are no longer needed: a snapshot covers them.
+    /// Removes the entries up to this one, because a snapshot covers them.
     Purge(LogId),
-    /// Entries up to this one are known to be committed. A hint: it may lag behind.
+    /// Entries up to this one are known to be committed. This is only a hint and may lag behind.
     Committed(LogId),
 }
 
@@ -27,14 +28,14 @@ const TRUNCATE: u8 = 3;
 const PURGE: u8 = 4;
 const COMMITTED: u8 = 5;
 
-/// Kind (1 byte) and payload length (4 bytes) before each payload.
+/// The length of a record header: kind (1 byte) and payload length (4 bytes).
 const HEAD: usize = 5;
 
 impl Record {
-    /// Appends the record's bytes to `out`.
+    /// Appends the encoded record to `out`.
     ///
     /// # Errors
-    /// When the payload cannot be encoded or is over 4 GiB, which no record of ours is.
+    /// Fails if the payload cannot be encoded or exceeds 4 GiB. Neither happens with our records.
     pub fn encode(&self, out: &mut Vec<u8>) -> Result<(), LogError> {
         match self {
             Self::Entry(entry) => put(out, ENTRY, entry),
@@ -45,12 +46,13 @@ impl Record {
         }
     }
 
-    /// Takes one record from the front of `bytes`, which stands under a valid checksum.
+    /// Decodes one record from the front of `bytes` and advances past it. The caller has verified
+    /// the checksum.
     ///
     /// # Errors
-    /// When a kind or payload is unknown: another version wrote it.
+    /// Fails if the kind or payload is unknown, which means that another version wrote it.
     pub fn decode(bytes: &mut &[u8]) -> Result<Self, LogError> {
-        let (head, rest) = bytes.split_at_checked(HEAD).ok_or_else(|| foreign("a record is cut off"))?;
+        let (head, rest) = bytes.split_at_checked(HEAD).ok_or_else(|| foreign("a record is truncated"))?;
         let length = u32::from_le_bytes([head[1], head[2], head[3], head[4]]);
         let (payload, rest) = rest.split_at_checked(length as usize).ok_or_else(|| foreign("a record is longer than its frame"))?;
         *bytes = rest;
@@ -60,7 +62,7 @@ impl Record {
             TRUNCATE => take(payload).map(Self::Truncate),
             PURGE => take(payload).map(Self::Purge),
             COMMITTED => take(payload).map(Self::Committed),
-            kind => Err(LogError::Foreign(format!("a record has the unknown kind {kind}"))),
+            kind => Err(LogError::Foreign(format!("a record has unknown kind {kind}"))),
         }
     }
 }
@@ -69,7 +71,7 @@ fn put<T: Serialize>(out: &mut Vec<u8>, kind: u8, payload: &T) -> Result<(), Log
     let start = out.len();
     out.extend_from_slice(&[kind, 0, 0, 0, 0]);
     rmp_serde::encode::write(out, payload).map_err(|error| foreign(&error.to_string()))?;
-    let length = u32::try_from(out.len() - start - HEAD).map_err(|_| foreign("a record is over 4 GiB"))?;
+    let length = u32::try_from(out.len() - start - HEAD).map_err(|_| foreign("a record exceeds 4 GiB"))?;
     out[start + 1..start + HEAD].copy_from_slice(&length.to_le_bytes());
     Ok(())
 }

@@ -1,7 +1,8 @@
-//! From segment files to contents, at start.
+//! Rebuilds the log contents from the segment files at startup.
 //!
-//! A torn tail (the last write was cut off) is dropped and wiped; anything else that does not fit stops this manager, because what it
-//! acknowledged may be gone. Crashing in the middle of a recovery and recovering again gives the same.
+//! A torn write at the end of the log is discarded and zeroed. Any other inconsistency stops the
+//! manager, because acknowledged data may be lost. Recovery is idempotent, so a crash during
+//! recovery is safe.
 
 use cluster_types::bug;
 
@@ -14,38 +15,38 @@ use super::segment::Label;
 use crate::disk::{Disk, DiskFile};
 use crate::seal::Seals;
 
-/// One segment after recovery.
+/// A recovered segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Segment {
-    /// Its file.
+    /// The file name.
     pub name: String,
-    /// Largest index of an entry in it; none without entries.
+    /// The highest entry index in the segment, or `None` if it has no entries.
     pub last_index: Option<u64>,
 }
 
-/// What recovery found.
+/// The result of recovery.
 pub struct Recovered {
-    /// What the log says.
+    /// The contents of the log.
     pub contents: Contents,
-    /// All segments but the last, oldest first.
+    /// All segments except the last, oldest first.
     pub closed: Vec<Segment>,
-    /// The last segment, which is written on; none when there is no log yet.
+    /// The last segment, which receives new writes, or `None` if there is no log yet.
     pub active: Option<Active>,
-    /// Number of the next frame.
+    /// The sequence number of the next frame.
     pub next_frame: u64,
-    /// Bytes of a torn write that were dropped.
+    /// The number of bytes discarded from a torn write.
     pub torn_bytes: u64,
 }
 
-/// The segment that is written on.
+/// The segment that receives new writes.
 pub struct Active {
-    /// Its name and what is in it.
+    /// The segment's name and last entry index.
     pub segment: Segment,
-    /// What its checksums begin with.
+    /// The seed of the segment's checksums.
     pub salt: u32,
     /// The open file.
     pub file: Box<dyn DiskFile>,
-    /// Where the next frame goes, in bytes.
+    /// The byte offset of the next frame.
     pub offset: u64,
     /// Size of the file, in bytes.
     pub size: u64,
@@ -54,7 +55,8 @@ pub struct Active {
 /// Reads the log from `disk`.
 ///
 /// # Errors
-/// When it cannot be read or opened, is damaged, has a hole or is of another version.
+/// Fails if the log cannot be read or decrypted, is corrupt, is missing a segment, or was written
+/// by another version.
 pub fn recover(disk: &dyn Disk, seals: &Seals) -> Result<Recovered, LogError> {
     let names = disk.names().map_err(LogError::io("listing the segments"))?;
     let segments: Vec<(String, Label)> = names.into_iter().filter_map(|name| Label::read(&name).map(|label| (name, label))).collect();
@@ -67,7 +69,7 @@ pub fn recover(disk: &dyn Disk, seals: &Seals) -> Result<Recovered, LogError> {
     Ok(log)
 }
 
-/// A segment that is to be read.
+/// A segment to read.
 struct Source<'a> {
     disk: &'a dyn Disk,
     seals: &'a Seals,
@@ -75,9 +77,9 @@ struct Source<'a> {
     salt: u32,
 }
 
-/// How far the valid frames of a segment go.
+/// The leading part of a segment that consists of valid frames.
 struct Valid {
-    /// Where they end, in bytes.
+    /// The byte offset at which the valid frames end.
     end: usize,
     last_index: Option<u64>,
 }
@@ -89,7 +91,8 @@ impl Recovered {
         let bytes = file.read_all().map_err(LogError::io("reading a segment"))?;
         let valid = self.read_frames(&bytes, from)?;
         let rest = &bytes[valid.end..];
-        // A segment is begun when all before it is durable: what does not fit before the last one is damage.
+        // A segment is only started once all earlier data is durable, so invalid data in any
+        // segment except the last is corruption.
         let torn = rest.iter().rposition(|byte| *byte != 0).map_or(0, |place| place + 1);
         if torn > 0 && (!last || frame::any_after(rest, self.next_frame, salt)) {
             return Err(LogError::Damaged { file: name.to_owned(), offset: valid.end as u64, sequence: self.next_frame });
@@ -104,7 +107,8 @@ impl Recovered {
         Ok(())
     }
 
-    /// The first segment says where the log begins; each later one continues the one before.
+    /// Checks that a segment continues the previous one. The first segment determines where the log
+    /// begins.
     fn check_order(&mut self, name: &str, starts: u64, first: bool) -> Result<(), LogError> {
         if first {
             self.next_frame = starts;
@@ -137,14 +141,15 @@ impl Recovered {
     }
 }
 
-/// Wipes the torn part, in place: that needs no space. And makes durable what was read: a process that was killed may have written it
-/// without a sync, and from now on it is acknowledged as part of the log.
+/// Prepares the last segment for writing. Zeroes a torn write in place, which needs no free space.
+/// Then syncs the file: a killed process may have written data without syncing it, and that data
+/// now counts as an acknowledged part of the log.
 fn reopen(file: Box<dyn DiskFile>, segment: Segment, salt: u32, bytes: &[u8], end: usize, torn: usize) -> Result<Active, LogError> {
     if torn > 0 && !bug!(TornEndStays) {
-        file.write_at(end as u64, &vec![0; torn]).map_err(LogError::io("wiping a torn write"))?;
+        file.write_at(end as u64, &vec![0; torn]).map_err(LogError::io("erasing a torn write"))?;
     }
     if !bug!(ReadNotSynced) {
-        file.sync().map_err(LogError::io("syncing what was read"))?;
+        file.sync().map_err(LogError::io("syncing the recovered segment"))?;
     }
     Ok(Active { segment, salt, file, offset: end as u64, size: bytes.len() as u64 })
 }

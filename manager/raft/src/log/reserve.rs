@@ -1,8 +1,9 @@
-//! The next segment, made ahead of need by a thread of its own.
+//! Preallocates the next log segment on a dedicated thread.
 //!
-//! This is what keeps a full disk away from Raft: as long as the next segment can be made, there is room for a whole segment more. When it
-//! cannot, [`Reserve::full`] says so, proposals are refused, and what is left of the running segment serves votes and what is under way.
-//! The thread tries again each second, so all goes on by itself when space returns.
+//! This shields Raft from a full disk. While the spare segment can be created, there is space for a
+//! whole further segment. When it cannot, [`Preallocator::full`] reports this, proposals are
+//! rejected, and the rest of the active segment is left for votes and in-flight entries. The thread
+//! retries every second, so the log resumes automatically once space is available.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,21 +16,21 @@ use tokio::sync::watch;
 use super::segment::RESERVE;
 use crate::disk::{Disk, DiskFile};
 
-/// Time between two tries to make the reserve, while the disk is full.
+/// The interval between attempts to create the spare segment while the disk is full.
 const RETRY: Duration = Duration::from_secs(1);
-/// The same for a write into space that the disk had promised.
+/// The interval between attempts of a write that failed for lack of space despite preallocation.
 const WRITE_RETRY: Duration = Duration::from_millis(200);
 
-/// The segment that is ready to be the next one.
+/// Keeps one spare segment ready to become the next active segment.
 pub struct Reserve {
     disk: Arc<dyn Disk>,
     size: u64,
     stage: Mutex<Stage>,
     changed: Condvar,
     full: watch::Sender<bool>,
-    /// Nobody waits for room any longer.
+    /// Set during shutdown, so that no thread waits for free space any longer.
     is_ending: AtomicBool,
-    /// Whether there is no thread: a segment is made when it is wanted.
+    /// Whether segments are created on demand instead of by a thread.
     is_inline: bool,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
@@ -42,10 +43,10 @@ enum Stage {
 }
 
 impl Reserve {
-    /// Starts the thread; the first reserve is made at once.
+    /// Starts the thread, which immediately creates the first spare segment.
     ///
     /// # Errors
-    /// When the thread cannot be started.
+    /// Fails if the thread cannot be spawned.
     pub fn start(disk: Arc<dyn Disk>, size: u64) -> io::Result<Arc<Self>> {
         let reserve = Self::new(disk, size, false);
         let maker = reserve.clone();
@@ -54,7 +55,7 @@ impl Reserve {
         Ok(reserve)
     }
 
-    /// Without a thread, for a simulation: segments are made when they are wanted.
+    /// Creates a preallocator without a thread, for simulations. Segments are created on demand.
     #[must_use]
     pub fn without_thread(disk: Arc<dyn Disk>, size: u64) -> Arc<Self> {
         Self::new(disk, size, true)
@@ -73,17 +74,18 @@ impl Reserve {
         })
     }
 
-    /// Whether the disk is too full for a further segment.
+    /// Returns a watch of whether the disk is too full for another segment.
     pub fn full(&self) -> watch::Receiver<bool> {
         self.full.subscribe()
     }
 
-    /// Size of the segments, in bytes.
+    /// Returns the segment size in bytes.
     pub fn size(&self) -> u64 {
         self.size
     }
 
-    /// The disk would not take a write into space that it had promised. Waits a moment; gives whether to try again.
+    /// Waits briefly after a write into preallocated space failed because the disk is full. Returns
+    /// whether to retry.
     pub fn wait_for_room(&self) -> bool {
         self.full.send_replace(true);
         let stage = self.lock();
@@ -93,7 +95,8 @@ impl Reserve {
         !self.is_ending()
     }
 
-    /// From now on nobody waits for room on a full disk: the log is to end, and who ends it waits for the writer.
+    /// Cancels current and future waits for free space. Shutdown joins the writer, so the writer
+    /// must not block on a full disk.
     pub fn end_waiting(&self) {
         let stage = self.lock();
         self.is_ending.store(true, Ordering::Release);
@@ -105,10 +108,11 @@ impl Reserve {
         self.is_ending.load(Ordering::Acquire)
     }
 
-    /// Takes the reserve as the segment `name`, and has the next one made. Waits while there is none.
+    /// Renames the spare segment to `name`, returns it, and triggers creation of the next one.
+    /// Blocks until a spare is available.
     ///
     /// # Errors
-    /// When the disk fails otherwise than by being full, or the log stops.
+    /// Fails on any disk error other than a full disk, or if the log is stopping.
     pub fn take(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let mut stage = self.lock();
         loop {
@@ -124,7 +128,7 @@ impl Reserve {
                     return Ok(file);
                 }
                 Stage::Wanted if self.is_ending() && *self.full.borrow() => {
-                    return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is full, and the log is to end"));
+                    return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is full and the raft log is shutting down"));
                 }
                 Stage::Wanted => stage = self.changed.wait(stage).unwrap_or_else(PoisonError::into_inner),
                 Stage::Failed(kind, text) => {
@@ -139,13 +143,14 @@ impl Reserve {
         }
     }
 
-    /// Ends whoever waits in [`Reserve::take`], and the thread; waits for its end, because it holds the directory.
+    /// Unblocks callers of [`Preallocator::take`] and stops the thread. Joins the thread, because
+    /// it holds the directory lock.
     pub fn stop(&self) {
         *self.lock() = Stage::Stopped;
         self.changed.notify_all();
         let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
         if thread.is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!("the maker of raft log segments panicked");
+            tracing::error!("the raft log preallocation thread panicked");
         }
     }
 
@@ -174,18 +179,18 @@ impl Reserve {
                 *stage = Stage::Ready(file);
                 self.changed.notify_all();
                 if self.full.send_replace(false) {
-                    tracing::info!("the disk has room for the raft log again");
+                    tracing::info!("disk space for the raft log is available again");
                 }
             }
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                 if !self.full.send_replace(true) {
-                    tracing::warn!("the disk is full: no writes are taken until there is room for a further segment of the raft log");
+                    tracing::warn!("the disk is full; writes are rejected until there is space for another raft log segment");
                 }
                 self.changed.notify_all();
                 stage = self.changed.wait_timeout(stage, RETRY).unwrap_or_else(PoisonError::into_inner).0;
             }
             Err(error) => {
-                tracing::error!(%error, "a segment of the raft log cannot be made");
+                tracing::error!(%error, "failed to create a raft log segment");
                 *stage = Stage::Failed(error.kind(), error.to_string());
                 self.changed.notify_all();
             }

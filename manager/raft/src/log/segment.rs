@@ -1,40 +1,43 @@
-//! Segment files: named by the first frame in them, so that a missing one is noticed, and by a random number that their checksums begin
-//! with.
+//! Segment file names. A name contains the number of the segment's first frame, so that a missing
+//! segment is detected, and a random salt that seeds the segment's checksums.
 //!
-//! Workers choose texts that get into the log. Without the number nobody can write a text that reads as a frame, which after a power cut
-//! would look like damage. It is in the name because that is never torn.
+//! Workers control some of the text that ends up in the log. Without knowing the salt, they cannot
+//! craft text that parses as a frame, which would look like corruption after a power failure. The
+//! salt is in the file name because a name is never torn.
 
-/// Size of a segment, in bytes. The next one is made before this one is full, so disk use is at least twice this.
+/// The size of a segment in bytes. The next segment is preallocated, so the log uses at least twice
+/// this much disk space.
 pub const SEGMENT_BYTES: u64 = 8 << 20;
 
-/// Name of the segment that is ready to be the next one.
+/// The file name of the preallocated spare segment.
 pub const RESERVE: &str = "reserve";
 
-/// Ending of a segment's name.
-const ENDING: &str = ".log";
+/// The file extension of segments.
+const EXTENSION: &str = ".log";
 
-/// What a segment's name says.
+/// The parts of a segment's file name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Label {
-    /// The number of its first frame.
+    /// The sequence number of the segment's first frame.
     pub first_frame: u64,
-    /// What the checksums of its frames begin with. Zero in segments of earlier versions, whose names have none.
+    /// The seed of the frame checksums. It is zero for segments from earlier versions, whose names
+    /// have no salt.
     pub salt: u32,
 }
 
 impl Label {
-    /// The name of the segment. Names order as their first frames do.
+    /// Returns the file name. Names sort in the order of their first frames.
     #[must_use]
     pub fn name(self) -> String {
-        format!("{:020}-{:08x}{ENDING}", self.first_frame, self.salt)
+        format!("{:020}-{:08x}{EXTENSION}", self.first_frame, self.salt)
     }
 
-    /// What a name says; none when it is not a segment's.
+    /// Parses a file name. Returns `None` if it is not a segment name.
     #[must_use]
     pub fn read(name: &str) -> Option<Self> {
-        let (digits, salt) = match name.strip_suffix(ENDING)?.split_once('-') {
+        let (digits, salt) = match name.strip_suffix(EXTENSION)?.split_once('-') {
             Some((digits, salt)) => (digits, Some(salt).filter(|salt| salt.len() == 8)?),
-            None => (name.strip_suffix(ENDING)?, "0"),
+            None => (name.strip_suffix(EXTENSION)?, "0"),
         };
         let first_frame = Some(digits).filter(|digits| digits.len() == 20)?.parse().ok()?;
         Some(Self { first_frame, salt: u32::from_str_radix(salt, 16).ok()? })
@@ -49,7 +52,7 @@ mod tests {
     fn names_say_again_what_they_were_made_of_and_others_nothing() {
         let label = Label { first_frame: 42, salt: 0xF00D };
         assert_eq!(Label::read(&label.name()), Some(label));
-        assert_eq!(Label::read("00000000000000000042.log"), Some(Label { first_frame: 42, salt: 0 }), "an earlier version's");
+        assert_eq!(Label::read("00000000000000000042.log"), Some(Label { first_frame: 42, salt: 0 }), "a name from an earlier version");
         assert!(Label { first_frame: 9, salt: 7 }.name() < Label { first_frame: 10, salt: 3 }.name());
         for other in [RESERVE, "42.log", "snapshot", "0000000000000000004x.log", "00000000000000000042-1.log"] {
             assert_eq!(Label::read(other), None, "{other}");

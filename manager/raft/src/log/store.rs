@@ -1,4 +1,5 @@
-//! openraft's side of the log: contents in memory, records to the writer, in the same order.
+//! The openraft log storage adapter. It applies each record to the in-memory contents and sends it
+//! to the writer, in the same order.
 
 use std::fmt::Debug;
 use std::io;
@@ -26,13 +27,14 @@ use crate::platform::{Platform, Tokio};
 use crate::seal::Seals;
 use crate::types::{LogEntry, LogId, Types, Vote, entry_size};
 
-/// Most bytes of entries in one message to a follower (design: no message over 1 MiB; the rest is for the envelope).
+/// The maximum size of the entries in one message to a follower. Messages are limited to 1 MiB, and
+/// the remainder is left for the envelope.
 pub const ENTRIES_BYTES: usize = cluster_types::limits::MESSAGE_BYTES - (64 << 10);
 
-/// Hands a job to the writer; false when it has ended.
+/// Sends a job to the writer. Returns false if the writer has exited.
 type Jobs<P> = Box<dyn Fn(Job<P>) -> bool + Send + Sync>;
 
-/// The log. A clone is another handle to the same one.
+/// A handle to the log. Clones refer to the same log.
 pub struct LogStore<P: Platform = Tokio> {
     shared: Arc<Shared<P>>,
 }
@@ -49,51 +51,52 @@ struct Shared<P: Platform> {
     mark: CommitMark,
     stats: Arc<WriterStats>,
     full: watch::Receiver<bool>,
-    /// The writer's, and gone with it: it holds the directory.
+    /// Owned by the writer and dropped with it, because it holds the directory lock.
     reserve: Weak<Reserve>,
     thread: Mutex<Option<JoinHandle<()>>>,
     stopped: AtomicBool,
 }
 
 impl LogStore {
-    /// Recovers the log of `disk` and starts its writer. Blocks on the disk.
+    /// Recovers the log from `disk` and starts the writer thread. Blocks on disk I/O.
     ///
     /// # Errors
-    /// When it cannot be read or is damaged.
+    /// Fails if the log cannot be read or is corrupt.
     pub fn open(disk: Arc<dyn Disk>, seals: Seals) -> Result<Self, LogError> {
         Self::open_with(disk, seals, SEGMENT_BYTES)
     }
 
-    /// As [`LogStore::open`], with segments of another size.
+    /// Like [`LogStore::open`], but with a custom segment size.
     ///
     /// # Errors
-    /// When it cannot be read or is damaged.
+    /// Fails if the log cannot be read or is corrupt.
     pub fn open_with(disk: Arc<dyn Disk>, seals: Seals, segment_bytes: u64) -> Result<Self, LogError> {
         let recovered = recovered(&*disk, &seals)?;
-        let reserve = Reserve::start(disk.clone(), segment_bytes).map_err(LogError::io("starting the reserve's thread"))?;
+        let reserve = Reserve::start(disk.clone(), segment_bytes).map_err(LogError::io("starting the preallocation thread"))?;
         let (jobs, queue) = channel();
         let (log, writer) = Self::assemble(disk, seals, reserve, recovered, Box::new(move |job| jobs.send(job).is_ok()));
         let thread = thread::Builder::new().name("raft-log".into()).spawn(move || writer.run(&queue));
         *log.shared.thread.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some(thread.map_err(LogError::io("starting the writer's thread"))?);
+            Some(thread.map_err(LogError::io("starting the writer thread"))?);
         Ok(log)
     }
 }
 
-/// What is on the disk; tells of a torn end.
+/// Recovers the log, and logs a warning if a torn write was discarded.
 fn recovered(disk: &dyn Disk, seals: &Seals) -> Result<Recovered, LogError> {
     let recovered = recover(disk, seals)?;
     if recovered.torn_bytes > 0 {
-        tracing::warn!(bytes = recovered.torn_bytes, "dropped the end of the raft log: a write that was cut off and never acknowledged");
+        tracing::warn!(bytes = recovered.torn_bytes, "discarded an incomplete, unacknowledged write at the end of the raft log");
     }
     Ok(recovered)
 }
 
 impl<P: Platform> LogStore<P> {
-    /// Recovers the log of `disk` without a thread: the caller runs the writer, to which `jobs` hands what is asked.
+    /// Recovers the log from `disk` without starting threads. The caller drives the returned writer
+    /// with the jobs that are passed to `jobs`.
     ///
     /// # Errors
-    /// When it cannot be read or is damaged.
+    /// Fails if the log cannot be read or is corrupt.
     pub fn open_without_threads(
         disk: Arc<dyn Disk>,
         seals: Seals,
@@ -121,49 +124,51 @@ impl<P: Platform> LogStore<P> {
         (Self { shared: Arc::new(shared) }, writer)
     }
 
-    /// Whether the disk is too full for proposals.
+    /// Returns a watch of whether the disk is too full to accept proposals.
     #[must_use]
     pub fn full(&self) -> watch::Receiver<bool> {
         self.shared.full.clone()
     }
 
-    /// What the writer has done so far.
+    /// Returns the writer's statistics.
     #[must_use]
     pub fn stats(&self) -> &WriterStats {
         &self.shared.stats
     }
 
-    /// About how many bytes the entries take that no snapshot has replaced.
+    /// Returns the approximate size in bytes of the entries that have not been purged.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.contents().bytes()
     }
 
-    /// Whether nothing was ever written: no entry, no vote.
+    /// Returns whether the log has never had an entry or a vote.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         let contents = self.contents();
         contents.vote.is_none() && contents.last().is_none()
     }
 
-    /// Writes the vote with which a new log begins; [`LogStore::stop`] waits for it.
+    /// Writes the first vote of a new log. [`LogStore::stop`] waits until it is durable.
     pub(crate) fn begin(&self, vote: Vote) -> io::Result<()> {
         self.write(vec![Record::Vote(vote)], IOFlushed::noop())
     }
 
-    /// Writes all that counts anew, with the newest seal. When it returns, nothing with an older one, or none, is left of the log.
+    /// Rewrites all live records with the newest encryption key. On return, the log contains no
+    /// plaintext and nothing encrypted with an older key.
     ///
     /// # Errors
-    /// When the disk is too full, or fails, or the log has stopped.
+    /// Fails if the disk is too full, on an I/O error, or if the log has stopped.
     pub async fn renew(&self) -> io::Result<()> {
-        // What is left of the running segment is for votes.
+        // The remaining space in the active segment is reserved for votes.
         if *self.shared.full.borrow() {
-            return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk has no room for a further segment of the raft log"));
+            return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough disk space for another raft log segment"));
         }
         let (sender, flushed) = Types::<P>::oneshot();
         let done = IOFlushed::signal(sender);
         let is_asked = {
-            // Under the lock, so that nothing comes between what is read here and its place in the queue.
+            // Hold the lock, so that no other write is queued between reading the entries and
+            // queuing them.
             let contents = self.contents();
             let entries = contents.range(&..).cloned().map(Record::Entry).collect();
             (self.shared.jobs)(Job::Renew(entries, done))
@@ -174,22 +179,24 @@ impl<P: Platform> LogStore<P> {
         flushed.await.map_err(|_| ended())?
     }
 
-    /// The log is to end soon: what waits for room on a full disk fails, and so does what would wait for it.
+    /// Prepares for shutdown: writes that are waiting for disk space fail, as do later writes that
+    /// would have to wait.
     pub fn end_waiting(&self) {
         if let Some(reserve) = self.shared.reserve.upgrade() {
             reserve.end_waiting();
         }
     }
 
-    /// Writes what was asked before, as far as there is room, and ends the writer. Blocks on the disk. Later writes fail.
+    /// Flushes the queued writes, as far as disk space allows, and stops the writer. Blocks on disk
+    /// I/O. Later writes fail.
     pub fn stop(&self) {
         self.end_waiting();
         self.shared.stopped.store(true, Ordering::Release);
-        // Unless it has ended already.
+        // Ignore the result, because the writer may have exited already.
         (self.shared.jobs)(Job::Stop);
         let thread = self.shared.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
         if thread.is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!("the writer of the raft log panicked");
+            tracing::error!("the raft log writer panicked");
         }
     }
 
@@ -197,7 +204,7 @@ impl<P: Platform> LogStore<P> {
         self.shared.contents.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes records in, and has them written.
+    /// Applies records to the in-memory contents and queues them for writing.
     fn write(&self, records: Vec<Record>, done: IOFlushed<Types<P>>) -> io::Result<()> {
         if self.shared.stopped.load(Ordering::Acquire) {
             return Err(LogError::Stopped("it was shut down".to_owned()).into());
@@ -206,7 +213,7 @@ impl<P: Platform> LogStore<P> {
         for record in &records {
             contents.take(record.clone());
         }
-        // Under the lock, so that memory and disk see the same order.
+        // Hold the lock, so that records reach memory and disk in the same order.
         if (self.shared.jobs)(Job::Write(records, done)) { Ok(()) } else { Err(ended()) }
     }
 
@@ -218,7 +225,7 @@ impl<P: Platform> LogStore<P> {
 }
 
 fn ended() -> io::Error {
-    LogError::Stopped("its writer has ended".to_owned()).into()
+    LogError::Stopped("its writer has exited".to_owned()).into()
 }
 
 impl<P: Platform> RaftLogReader<Types<P>> for LogStore<P> {

@@ -1,4 +1,4 @@
-//! The log against a disk that tears, flips, fills up and fails.
+//! Tests of the log under torn writes, bit flips, a full disk and I/O errors.
 
 mod faulty;
 
@@ -25,7 +25,7 @@ use crate::types::{Command, LogEntry, LogId, Types, Vote};
 use faulty::FaultyDisk;
 
 const SEGMENT: u64 = 4 << 10;
-/// So small that a few entries fill it.
+/// A segment size that a few entries fill.
 const TINY: u64 = 256;
 
 fn id(term: u64, index: u64) -> LogId {
@@ -36,7 +36,7 @@ fn entry(term: u64, index: u64) -> LogEntry {
     LogEntry::new_blank(id(term, index))
 }
 
-/// With these bytes, as a command is packed: with their length before them.
+/// Returns an entry whose command is `bytes`, encoded as a length-prefixed `MessagePack` binary.
 fn entry_of(id: LogId, bytes: &[u8]) -> LogEntry {
     let length = u16::try_from(bytes.len()).expect("short").to_be_bytes();
     let packed = [&[0xC5], &length[..], bytes].concat();
@@ -44,7 +44,7 @@ fn entry_of(id: LogId, bytes: &[u8]) -> LogEntry {
     LogEntry::new_normal(id, command)
 }
 
-/// One key, beside what is open.
+/// Returns a keyring that has one key and also accepts plaintext.
 fn seals() -> Seals {
     let seals = Seals::default();
     seals.replace([Key::new(1, &[1; 32])], false);
@@ -55,7 +55,7 @@ fn open(disk: &FaultyDisk) -> Result<LogStore, LogError> {
     LogStore::open_with(Arc::new(disk.clone()), seals(), SEGMENT)
 }
 
-/// Appends and waits until it is durable.
+/// Appends entries and waits until they are durable.
 async fn append(log: &mut LogStore, entries: Vec<LogEntry>) -> io::Result<()> {
     let (sender, flushed) = <Types>::oneshot();
     log.append(entries, IOFlushed::signal(sender)).await?;
@@ -66,7 +66,8 @@ async fn indexes(log: &mut LogStore) -> Vec<u64> {
     log.try_get_log_entries(..).await.expect("entries").iter().map(|entry| entry.log_id.index).collect()
 }
 
-/// A log of several segments: a vote, entries, one each a frame. Gives the disk as it is after each acknowledged step.
+/// Writes a log of several segments: a vote, then one entry per frame. Also returns a copy of the
+/// disk after each acknowledged entry.
 async fn written(steps: u64) -> (FaultyDisk, Vec<FaultyDisk>) {
     let disk = FaultyDisk::default();
     let mut log = LogStore::open_with(Arc::new(disk.clone()), seals(), TINY).expect("an empty log");
@@ -86,20 +87,20 @@ async fn what_was_acknowledged_survives_a_cut_at_every_byte_after_it() {
     assert!(disk.segments().len() > 1, "some cuts are at the first frame of a segment");
     for (acknowledged, pair) in after.windows(2).enumerate() {
         let (before, next) = (&pair[0], &pair[1]);
-        // The write of one more entry is cut off at each of its bytes.
+        // Truncate the write of the next entry at every byte.
         for cut in before.cuts_towards(next) {
             let mut log = open(&cut).expect("a torn tail is dropped");
             let found = indexes(&mut log).await;
             let (least, most) = (0..=acknowledged as u64, 0..=acknowledged as u64 + 1);
             assert!(found.iter().copied().eq(least) || found.iter().copied().eq(most), "after {acknowledged}: {found:?}");
             assert_eq!(log.read_vote().await.expect("a vote"), Some(Vote::new(1, 1)));
-            // It goes on and lets go of what is older, and a second recovery finds that, too.
+            // The log accepts further writes and purges, and a second recovery sees them.
             let next = found.len() as u64;
             append(&mut log, vec![entry(2, next)]).await.expect("an entry");
             log.purge(id(2, next)).await.expect("purged");
             append(&mut log, vec![entry(2, next + 1)]).await.expect("an entry");
             log.stop();
-            let mut again = open(&cut).expect("a sound log");
+            let mut again = open(&cut).expect("a valid log");
             assert_eq!(indexes(&mut again).await, [next + 1]);
             assert_eq!(again.read_vote().await.expect("a vote"), Some(Vote::new(1, 1)), "after a cut behind entry {acknowledged}");
             again.stop();
@@ -107,7 +108,7 @@ async fn what_was_acknowledged_survives_a_cut_at_every_byte_after_it() {
     }
 }
 
-/// The process ends between that frame and the end of the batch.
+/// The process exits after that frame is written, but before the batch is finished.
 #[tokio::test]
 async fn a_segment_that_a_crash_left_empty_takes_a_frame_of_any_size() {
     let disk = FaultyDisk::default();
@@ -116,7 +117,7 @@ async fn a_segment_that_a_crash_left_empty_takes_a_frame_of_any_size() {
     let (_, mut writer) = opened.expect("an empty log");
     let record = Record::Entry(entry_of(id(1, 0), &[7; 600]));
     writer.gather([Job::Write(vec![record], IOFlushed::signal(<Types>::oneshot().0))]);
-    let mut log = open(&disk).expect("a sound log");
+    let mut log = open(&disk).expect("a valid log");
     assert_eq!(indexes(&mut log).await, [0]);
     log.stop();
 }
@@ -125,8 +126,8 @@ async fn a_segment_that_a_crash_left_empty_takes_a_frame_of_any_size() {
 async fn what_a_killed_process_wrote_is_synced_before_it_counts() {
     let (disk, _) = written(3).await;
     let before = disk.syncs();
-    open(&disk).expect("a sound log").stop();
-    assert!(disk.syncs() > before, "what was read may be in the system's memory only");
+    open(&disk).expect("a valid log").stop();
+    assert!(disk.syncs() > before, "recovered data may only be in the page cache");
     disk.fail_syncs(true);
     assert!(matches!(open(&disk).err(), Some(LogError::Io { .. })));
 }
@@ -136,7 +137,8 @@ async fn a_flipped_bit_before_the_last_frame_stops_the_manager() {
     let (disk, _) = written(12).await;
     let frames = disk.frames();
     assert!(frames.len() > 10, "the test needs frames to break");
-    // Every frame but the last one, in each part of it: magic, sum, length, number, body.
+    // Corrupt each field of every frame except the last: magic, checksum, length, sequence number
+    // and body.
     for (file, offset) in &frames[..frames.len() - 1] {
         for byte in [0, 5, 9, 13, frame::HEAD as u64 + 2] {
             let broken = disk.copy();
@@ -175,7 +177,7 @@ async fn purged_segments_go_and_votes_stay() {
     append(&mut log, vec![entry(3, 300)]).await.expect("an entry");
     log.stop();
     assert!(disk.segments().len() < before);
-    let mut log = open(&disk).expect("a sound log");
+    let mut log = open(&disk).expect("a valid log");
     assert_eq!(indexes(&mut log).await, (291..=300).collect::<Vec<_>>());
     assert_eq!(log.read_vote().await.expect("a vote"), Some(Vote::new(3, 1)));
     assert_eq!(log.read_committed().await.expect("a mark"), Some(id(3, 299)));
@@ -186,15 +188,16 @@ async fn purged_segments_go_and_votes_stay() {
 #[tokio::test]
 async fn a_start_without_a_write_keeps_the_segment_that_has_the_vote() {
     let (disk, _) = written(2).await;
-    let mut log = open(&disk).expect("a sound log");
+    let mut log = open(&disk).expect("a valid log");
     log.purge(id(1, 1)).await.expect("purged");
     log.stop();
-    // The power went between the next segment's name and its first frame.
+    // Simulate a power failure after the next segment was named, but before its first frame was
+    // written.
     let first = Label::read(&disk.segments()[0]).expect("a segment").first_frame;
     let next = Label { first_frame: first + disk.frames().len() as u64, salt: 7 };
     disk.put(&next.name(), vec![0; 512]);
-    open(&disk).expect("a sound log").stop();
-    let mut log = open(&disk).expect("a sound log");
+    open(&disk).expect("a valid log").stop();
+    let mut log = open(&disk).expect("a valid log");
     assert_eq!(log.read_vote().await.expect("a vote"), Some(Vote::new(1, 1)));
     log.stop();
 }
@@ -204,14 +207,14 @@ async fn a_text_that_reads_as_a_frame_is_no_damage() {
     let mut forged = frame::start();
     frame::seal(&mut forged, u64::MAX, 0);
     let disk = FaultyDisk::default();
-    // Under a seal no text stands as it is.
+    // Use no key, because encryption would hide the forged frame.
     let mut log = LogStore::open_with(Arc::new(disk.clone()), Seals::default(), SEGMENT).expect("an empty log");
     append(&mut log, vec![entry(1, 0)]).await.expect("an entry");
     let before = disk.copy();
     append(&mut log, vec![entry_of(id(1, 1), &forged)]).await.expect("an entry");
     log.stop();
     for cut in before.cuts_towards(&disk) {
-        let mut log = open(&cut).expect("a write that was cut off is dropped, whatever it says");
+        let mut log = open(&cut).expect("a torn write is dropped regardless of its content");
         assert_eq!(indexes(&mut log).await[0], 0);
         log.stop();
     }
@@ -227,13 +230,13 @@ async fn the_log_of_an_earlier_version_goes_on() {
     frame::seal(&mut bytes, 1, 0);
     bytes.resize(256, 0);
     disk.put("00000000000000000001.log", bytes);
-    let mut log = open(&disk).expect("a sound log");
+    let mut log = open(&disk).expect("a valid log");
     for index in 1..20 {
         append(&mut log, vec![entry(2, index)]).await.expect("an entry");
     }
     log.stop();
     assert!(disk.segments().len() > 1);
-    let mut log = open(&disk).expect("a sound log");
+    let mut log = open(&disk).expect("a valid log");
     assert_eq!(indexes(&mut log).await, (0..20).collect::<Vec<_>>());
     assert_eq!(log.read_vote().await.expect("a vote"), Some(Vote::new(2, 1)));
     log.stop();
@@ -241,14 +244,14 @@ async fn the_log_of_an_earlier_version_goes_on() {
 
 const CANARY: &[u8] = b"what nobody is to find";
 
-/// What the log says, without its last entries.
+/// Returns the entries up to `upto`, the vote and the last purged id.
 async fn said(log: &mut LogStore, upto: u64) -> (Vec<LogEntry>, Option<Vote>, Option<LogId>) {
     let entries = log.try_get_log_entries(..=upto).await.expect("entries");
     (entries, log.read_vote().await.expect("a vote"), log.get_log_state().await.expect("a state").last_purged_log_id)
 }
 
-/// A log of several segments from before there was a key is written anew with one. The process ends between any two changes of the disk, or in
-/// the middle of any write.
+/// Re-encrypts a plaintext log of several segments, and simulates a crash between any two disk
+/// operations and in the middle of every write.
 #[tokio::test]
 async fn a_log_that_is_sealed_anew_says_the_same_at_every_crash_and_leaves_nothing_open() {
     let (disk, seals) = (FaultyDisk::default(), Seals::default());
@@ -257,7 +260,7 @@ async fn a_log_that_is_sealed_anew_says_the_same_at_every_crash_and_leaves_nothi
     for index in 0..12 {
         append(&mut log, vec![entry_of(id(1, index), CANARY)]).await.expect("an entry");
     }
-    log.truncate_after(Some(id(1, 9))).await.expect("taken back");
+    log.truncate_after(Some(id(1, 9))).await.expect("truncated");
     append(&mut log, vec![entry_of(id(2, 10), CANARY)]).await.expect("an entry");
     log.purge(id(1, 2)).await.expect("purged");
     append(&mut log, vec![entry_of(id(2, 11), CANARY)]).await.expect("an entry");
@@ -265,20 +268,20 @@ async fn a_log_that_is_sealed_anew_says_the_same_at_every_crash_and_leaves_nothi
     assert!(disk.holds(CANARY) && before.0.len() == 9 && disk.segments().len() > 3);
     disk.remember();
     seals.replace([Key::new(1, &[1; 32])], false);
-    log.renew().await.expect("written anew");
+    log.renew().await.expect("re-encrypted");
     assert!(!disk.holds(CANARY));
-    append(&mut log, vec![entry(2, 12)]).await.expect("it goes on");
+    append(&mut log, vec![entry(2, 12)]).await.expect("the log accepts writes");
     log.stop();
     let moments = disk.moments();
     assert!(moments.len() > 10, "{}", moments.len());
     for pair in moments.windows(2) {
         for cut in pair[0].cuts_towards(&pair[1]).into_iter().step_by(7).chain([pair[1].copy()]) {
-            let mut log = open(&cut).expect("a sound log");
+            let mut log = open(&cut).expect("a valid log");
             assert!(said(&mut log, 11).await == before);
-            log.renew().await.expect("written anew");
+            log.renew().await.expect("re-encrypted");
             log.stop();
             assert!(!cut.holds(CANARY));
-            let mut log = open(&cut).expect("a sound log");
+            let mut log = open(&cut).expect("a valid log");
             assert!(said(&mut log, 11).await == before);
             log.stop();
         }
@@ -308,10 +311,10 @@ async fn entries_that_were_taken_back_stay_away() {
     let disk = FaultyDisk::default();
     let mut log = open(&disk).expect("an empty log");
     append(&mut log, (0..10).map(|index| entry(1, index)).collect()).await.expect("entries");
-    log.truncate_after(Some(id(1, 4))).await.expect("taken back");
+    log.truncate_after(Some(id(1, 4))).await.expect("truncated");
     append(&mut log, vec![entry(2, 5)]).await.expect("an entry");
     log.stop();
-    let mut log = open(&disk).expect("a sound log");
+    let mut log = open(&disk).expect("a valid log");
     assert_eq!(indexes(&mut log).await, (0..=5).collect::<Vec<_>>());
     assert_eq!(log.get_log_state().await.expect("a state").last_log_id, Some(id(2, 5)));
     log.stop();
@@ -324,28 +327,29 @@ async fn a_failed_sync_is_the_end_and_never_retried() {
     append(&mut log, vec![entry(1, 0)]).await.expect("an entry");
     disk.fail_syncs(true);
     assert!(append(&mut log, vec![entry(1, 1)]).await.is_err());
-    // The disk is well again, but what the failed sync left behind is not known.
+    // The disk works again, but the effect of the failed sync is unknown.
     disk.fail_syncs(false);
     let syncs = disk.syncs();
     assert!(append(&mut log, vec![entry(1, 2)]).await.is_err());
     assert_eq!(disk.syncs(), syncs, "nothing was synced after the failure");
     log.stop();
-    let mut log = open(&disk).expect("what is there is sound");
+    let mut log = open(&disk).expect("the log on disk is valid");
     assert_eq!(indexes(&mut log).await[0], 0);
     log.stop();
 }
 
-/// Fills the disk, and writes until the log has taken its reserve and can make no other. The result is the next index.
+/// Fills the disk, then writes until the log has taken its spare segment and cannot create another.
+/// Returns the next index.
 async fn use_up_reserve(disk: &FaultyDisk, log: &mut LogStore) -> u64 {
     append(log, vec![entry(1, 0)]).await.expect("an entry");
-    // A thread of its own makes the reserve, and may be late.
+    // The spare segment is created by another thread, which may not have run yet.
     while !disk.has_reserve() {
         tokio::task::yield_now().await;
     }
     disk.set_room(0);
     let mut next = 1;
     while disk.segments().len() < 2 {
-        append(log, vec![entry(1, next)]).await.expect("there is room in what was reserved");
+        append(log, vec![entry(1, next)]).await.expect("the preallocated space is available");
         next += 1;
     }
     log.full().wait_for(|full| *full).await.expect("it runs");
@@ -357,28 +361,28 @@ async fn a_full_disk_is_told_before_it_hurts_and_all_goes_on_when_space_returns(
     let disk = FaultyDisk::default();
     let mut log = open(&disk).expect("an empty log");
     let next = use_up_reserve(&disk, &mut log).await;
-    // What is under way still fits, and what does not waits.
+    // Writes that fit into the active segment proceed, and the rest waits.
     let (sender, flushed) = <Types>::oneshot();
     let many: Vec<_> = (next..next + 400).map(|index| entry(1, index)).collect();
     log.append(many, IOFlushed::signal(sender)).await.expect("taken");
     let mut flushed = Box::pin(flushed);
-    assert!(tokio::time::timeout(Duration::from_millis(300), &mut flushed).await.is_err(), "it waits for room");
+    assert!(tokio::time::timeout(Duration::from_millis(300), &mut flushed).await.is_err(), "the write waits for disk space");
     disk.set_room(u64::MAX);
     flushed.await.expect("an answer").expect("written, without a restart");
     log.full().wait_for(|full| !*full).await.expect("it runs");
     log.stop();
-    let mut log = open(&disk).expect("a sound log");
+    let mut log = open(&disk).expect("a valid log");
     assert_eq!(indexes(&mut log).await, (0..next + 400).collect::<Vec<_>>());
     log.stop();
 }
 
-/// What is left of the running segment is for votes.
+/// The remaining space in the active segment is reserved for votes.
 #[tokio::test]
 async fn a_log_is_not_written_anew_while_its_disk_is_full() {
     let disk = FaultyDisk::default();
     let mut log = open(&disk).expect("an empty log");
     use_up_reserve(&disk, &mut log).await;
-    assert_eq!(log.renew().await.expect_err("no room").kind(), io::ErrorKind::StorageFull);
+    assert_eq!(log.renew().await.expect_err("the disk is full").kind(), io::ErrorKind::StorageFull);
     log.save_vote(&Vote::new(2, 1)).await.expect("a vote");
     log.stop();
 }
@@ -393,9 +397,9 @@ async fn a_log_ends_though_its_disk_is_full() {
     log.append((1..1_000).map(|index| entry(1, index)).collect::<Vec<_>>(), IOFlushed::signal(sender)).await.expect("taken");
     log.full().wait_for(|full| *full).await.expect("it runs");
     let ending = tokio::task::spawn_blocking(move || log.stop());
-    tokio::time::timeout(Duration::from_secs(30), ending).await.expect("it ends").expect("no panic");
-    assert!(flushed.await.expect("an answer").is_err(), "what found no room is not acknowledged");
-    open(&disk).expect("a sound log").stop();
+    tokio::time::timeout(Duration::from_secs(30), ending).await.expect("the log stops").expect("no panic");
+    assert!(flushed.await.expect("an answer").is_err(), "a write that did not fit is not acknowledged");
+    open(&disk).expect("a valid log").stop();
 }
 
 #[test]

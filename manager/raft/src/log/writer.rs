@@ -1,11 +1,13 @@
-//! What writes the log. It drains its queue, writes one frame, syncs once, and tells everyone who waited.
+//! The log writer. It drains its queue, writes one frame, syncs once and notifies all waiters
+//! (group commit).
 //!
-//! In the product it has a thread of its own ([`Writer::run`]); a simulation calls [`Writer::gather`] and [`Writer::finish`], and lets the
-//! time that a disk takes pass between them.
+//! In production it runs on its own thread ([`Writer::run`]). A simulation calls
+//! [`Writer::collect_batch`] and [`Writer::finish`], and lets the simulated disk latency pass
+//! between the two.
 //!
-//! The first error of the disk is the last: nobody knows what a failed sync left behind, so nothing is retried, all later writes fail, and
-//! the manager restarts and reads what is really there. Only a full disk is waited for, before the sync and until the log is
-//! to end.
+//! Any disk error is fatal, because the effect of a failed sync is unknown. Nothing is retried, all
+//! later writes fail, and the manager restarts and recovers from what is actually on disk. The only
+//! exception is a full disk: the writer waits for space before syncing, until the log shuts down.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,37 +31,39 @@ use crate::platform::{Platform, Tokio};
 use crate::seal::Seals;
 use crate::types::{LogId, Types, Vote};
 
-/// A segment holds at least this many frames: a frame is written when its records take that part. With one entry more (at most 1 MiB)
-/// it still fits.
+/// The minimum number of frames per segment. A frame is written as soon as its records reach this
+/// fraction of a segment, so it still fits with one more entry (at most 1 MiB).
 const FRAMES_PER_SEGMENT: u64 = 4;
-/// Most jobs in one batch.
+/// The maximum number of jobs in one batch.
 const BATCH: usize = 4096;
 
-/// What the writer is asked to do.
+/// A request to the writer.
 pub enum Job<P: Platform = Tokio> {
-    /// Write records, then say so.
+    /// Writes records, then signals completion.
     Write(Vec<Record>, IOFlushed<Types<P>>),
-    /// All entries that count: write them anew, with the newest seal, and let go of every older segment, then say so.
+    /// Rewrites all live entries with the newest key, removes all older segments, then signals
+    /// completion.
     Renew(Vec<Record>, IOFlushed<Types<P>>),
-    /// Write what was asked before, then end.
+    /// Finishes the earlier jobs, then exits.
     Stop,
 }
 
-/// What the writer has done so far.
+/// Counters of the writer's activity.
 #[derive(Debug, Default)]
 pub struct WriterStats {
-    /// Syncs, which is also frames.
+    /// The number of syncs, which equals the number of frames.
     pub syncs: AtomicU64,
-    /// Bytes of frames.
+    /// The total size of the written frames.
     pub bytes: AtomicU64,
-    /// How long the last write and sync took, in microseconds.
+    /// The duration of the last write and sync, in microseconds.
     pub last_sync_micros: AtomicU64,
 }
 
-/// The newest commit mark, which the next frame takes along: it costs no sync of its own.
+/// The latest commit marker. It is piggybacked on the next frame, so it needs no sync of its own.
 pub type CommitMark = Arc<Mutex<Option<LogId>>>;
 
-/// What every segment repeats at its start, so that older segments can go.
+/// The records that are repeated at the start of every segment, so that older segments can be
+/// removed.
 #[derive(Clone)]
 struct Marks {
     vote: Option<Vote>,
@@ -83,34 +87,34 @@ impl Marks {
     }
 }
 
-/// The writer, between two batches.
+/// The state of the log writer.
 pub struct Writer<P: Platform = Tokio> {
     disk: Arc<dyn Disk>,
     seals: Seals,
     reserve: Arc<Reserve>,
     stats: Arc<WriterStats>,
     mark: CommitMark,
-    /// The commit mark as it was before the batch.
+    /// The commit marker as of the start of the batch.
     batch_mark: Option<LogId>,
     closed: Vec<Segment>,
     active: Option<Active>,
     next_frame: u64,
-    /// As of the last durable frame.
+    /// The markers as of the last durable frame.
     durable: Marks,
-    /// With the records of `body`.
+    /// The markers including the records in `body`.
     marks: Marks,
-    /// Records of the frame that is being made.
+    /// The encoded records of the frame being built.
     body: Vec<u8>,
-    /// Largest entry index in `body`.
+    /// The highest entry index in `body`.
     body_last: Option<u64>,
-    /// Who is told when the frame is durable.
+    /// The callbacks to notify once the frame is durable.
     waiting: Vec<IOFlushed<Types<P>>>,
-    /// Why it no longer writes.
+    /// The error that stopped the writer, if any.
     failure: Option<LogError>,
 }
 
 impl<P: Platform> Writer<P> {
-    /// The writer where recovery ended, and what the log says.
+    /// Creates a writer that continues where recovery ended, and returns it with the log contents.
     pub fn new(disk: Arc<dyn Disk>, seals: Seals, reserve: Arc<Reserve>, recovered: Recovered) -> (Self, Contents) {
         let Recovered { contents, closed, active, next_frame, torn_bytes: _ } = recovered;
         let marks = Marks { vote: contents.vote, purged: contents.purged, committed: contents.committed };
@@ -134,19 +138,19 @@ impl<P: Platform> Writer<P> {
         (writer, contents)
     }
 
-    /// What it has done, as it goes on.
+    /// Returns the live statistics.
     #[must_use]
     pub fn stats(&self) -> Arc<WriterStats> {
         self.stats.clone()
     }
 
-    /// The commit mark that it takes along.
+    /// Returns the shared commit marker, which the writer adds to its frames.
     #[must_use]
     pub fn mark(&self) -> CommitMark {
         self.mark.clone()
     }
 
-    /// Writes what comes, until it is told to stop or nobody is left to ask.
+    /// Processes jobs until a stop job arrives or all senders are dropped.
     pub fn run(mut self, queue: &Receiver<Job<P>>) {
         while let Ok(first) = queue.recv() {
             let stop = self.gather(std::iter::once(first).chain(queue.try_iter().take(BATCH)));
@@ -158,9 +162,11 @@ impl<P: Platform> Writer<P> {
         self.reserve.stop();
     }
 
-    /// Takes a batch of jobs: their records go into the next frame. Gives whether the batch is the last.
+    /// Adds the records of a batch of jobs to the next frame. Returns whether the batch contains a
+    /// stop job.
     pub fn gather(&mut self, jobs: impl IntoIterator<Item = Job<P>>) -> bool {
-        // Read before the queue is drained: what it covers is in the queue or durable already.
+        // Read the marker before draining the queue, so that every entry it covers is either queued
+        // or already durable.
         self.batch_mark = *self.mark.lock().unwrap_or_else(PoisonError::into_inner);
         let mut stop = false;
         for job in jobs {
@@ -178,7 +184,7 @@ impl<P: Platform> Writer<P> {
         stop
     }
 
-    /// Makes the batch durable and tells all who wait for it, or that the log has failed.
+    /// Makes the batch durable and notifies all waiters of success or failure.
     pub fn finish(&mut self) {
         if self.failure.is_none() {
             self.failure = self.finish_batch().err();
@@ -186,7 +192,7 @@ impl<P: Platform> Writer<P> {
         self.fail();
     }
 
-    /// Adds a job's records to the frame, and writes frames that are large enough.
+    /// Adds a job's records to the frame, and writes the frame whenever it is large enough.
     fn take(&mut self, records: &[Record], done: IOFlushed<Types<P>>) {
         if self.failure.is_none() {
             self.failure = records.iter().try_for_each(|record| self.add(record)).err();
@@ -206,12 +212,14 @@ impl<P: Platform> Writer<P> {
         if (self.body.len() as u64) < self.reserve.size() / FRAMES_PER_SEGMENT { Ok(()) } else { self.write_frame() }
     }
 
-    /// Begins a segment with all that counts; those before it go when that is durable. Until then both say the same.
+    /// Starts a new segment with all live entries, and removes the older segments once it is
+    /// durable. Until then, the old and new segments have the same content.
     fn renew(&mut self, entries: &[Record]) -> Result<(), LogError> {
         if !self.body.is_empty() {
             self.write_frame()?;
         }
-        // An empty one is as good as new: two segments that begin with the same frame have no order.
+        // Reuse an empty segment, because two segments with the same first frame could not be
+        // ordered.
         if let Some(active) = self.active.take_if(|active| active.offset > 0) {
             self.closed.push(active.segment);
         }
@@ -221,7 +229,8 @@ impl<P: Platform> Writer<P> {
         self.remove_oldest(older)
     }
 
-    /// The end of a batch: the commit mark, the last frame, and those segments that a purge has freed.
+    /// Completes a batch: adds the commit marker, writes the last frame and removes fully purged
+    /// segments.
     fn finish_batch(&mut self) -> Result<(), LogError> {
         let mark = self.batch_mark;
         if mark.is_some_and(|mark| self.marks.committed < Some(mark)) && !self.body.is_empty() {
@@ -230,7 +239,7 @@ impl<P: Platform> Writer<P> {
         if !self.body.is_empty() {
             self.write_frame()?;
         }
-        // Jobs without records.
+        // Complete the jobs that had no records.
         self.waiting.drain(..).for_each(|done| done.io_completed(Ok(())));
         self.remove_purged()
     }
@@ -255,8 +264,9 @@ impl<P: Platform> Writer<P> {
         Ok(())
     }
 
-    /// The frame's bytes, and the segment that they fit in: a new one when the running one is full. The first frame begins with the marks,
-    /// also in a segment that a crash left empty: what is older may go from then on.
+    /// Returns the encoded frame and the segment to write it to, which is a new one if the active
+    /// segment is full. The first frame of a segment starts with the markers, even if a crash left
+    /// that segment empty, so that older segments can be removed afterward.
     fn place_frame(&mut self) -> Result<(Vec<u8>, Active), LogError> {
         let length = (frame::HEAD + self.body.len() + body::OVERHEAD) as u64;
         let active = match self.take_fitting(length) {
@@ -274,10 +284,11 @@ impl<P: Platform> Writer<P> {
         Ok((bytes, active))
     }
 
-    /// Takes the running segment when a frame still fits into it, and else closes it.
+    /// Takes the active segment if the frame fits into it, and closes the segment otherwise.
     fn take_fitting(&mut self, length: u64) -> Option<Active> {
         let active = self.active.take()?;
-        // An empty one takes any frame: two segments that begin with the same frame have no order.
+        // An empty segment accepts a frame of any size, because two segments with the same first
+        // frame could not be ordered.
         if active.offset == 0 || active.offset + length <= active.size {
             return Some(active);
         }
@@ -295,17 +306,18 @@ impl<P: Platform> Writer<P> {
     fn write(&self, file: &dyn DiskFile, offset: u64, bytes: &[u8]) -> Result<(), LogError> {
         loop {
             match file.write_at(offset, bytes) {
-                // Space was promised, but some file systems copy on write. Nothing is acknowledged yet, so waiting is safe.
+                // The space was preallocated, but copy-on-write file systems can still run out.
+                // Nothing has been acknowledged yet, so it is safe to wait.
                 Err(error) if error.kind() == io::ErrorKind::StorageFull && self.reserve.wait_for_room() => {}
                 result => return result.map_err(LogError::io("writing a segment")),
             }
         }
     }
 
-    /// Removes segments of which every entry is purged, oldest first.
+    /// Removes the segments whose entries are all purged, oldest first.
     fn remove_purged(&mut self) -> Result<(), LogError> {
         if self.active.as_ref().is_none_or(|active| active.offset == 0) {
-            // The marks are in the older segments alone.
+            // The markers exist only in the older segments so far.
             return Ok(());
         }
         let purged = self.durable.purged.map(|id| id.index);
@@ -320,11 +332,11 @@ impl<P: Platform> Writer<P> {
         Ok(())
     }
 
-    /// Tells all who wait that the log has failed.
+    /// Notifies all waiters if the log has failed.
     fn fail(&mut self) {
         let Some(failure) = &self.failure else { return };
         if !self.waiting.is_empty() {
-            tracing::error!(error = %failure, "the raft log failed: this manager stops writing");
+            tracing::error!(error = %failure, "the raft log failed; this manager no longer accepts writes");
         }
         for done in self.waiting.drain(..) {
             done.io_completed(Err(LogError::Stopped(failure.to_string()).into()));

@@ -1,4 +1,5 @@
-//! What one follower of the state receives: applied entries in order, without a gap, or the word to look anew.
+//! Subscriptions to the state. A subscriber receives applied entries in order and without gaps, or
+//! a request to resync.
 
 use std::sync::Arc;
 
@@ -7,16 +8,17 @@ use cluster_types::Version;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
-/// One message to a follower.
+/// A message to a subscriber.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Feed {
-    /// An entry was applied; its events are in order. Entries without events are left out.
+    /// An entry was applied, and its events are in order. Entries without events are not sent.
     Applied(Arc<Applied>),
-    /// The follower was too slow, or a snapshot replaced the state: take a new view, then go on.
+    /// The subscriber fell behind, or a snapshot replaced the state. The subscriber must get a new
+    /// view and continue from there.
     Resync,
 }
 
-/// A place in the stream of applied entries.
+/// A stream of applied entries.
 #[derive(Debug)]
 pub struct Subscription {
     receiver: Receiver<Feed>,
@@ -28,7 +30,8 @@ impl Subscription {
         Self { receiver, after }
     }
 
-    /// The next message; none when the manager has shut down. Safe to drop and call again.
+    /// Returns the next message, or `None` once the manager has shut down. This method is cancel
+    /// safe.
     pub async fn next(&mut self) -> Option<Feed> {
         loop {
             match self.receiver.recv().await {

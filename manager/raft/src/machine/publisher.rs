@@ -1,4 +1,5 @@
-//! Where the machine shows what it applied: the newest view for readers, events for followers.
+//! Publishes the output of the state machine: the latest view for readers, and events for
+//! subscribers.
 
 use std::sync::Arc;
 
@@ -8,10 +9,10 @@ use tokio::sync::broadcast;
 
 use super::feed::{Feed, Subscription};
 
-/// Events that a follower may lag behind before it is told to look anew.
+/// The number of entries that a subscriber can fall behind before it must resync.
 const BACKLOG: usize = 4096;
 
-/// The newest view and who follows.
+/// Holds the latest view and the channel to subscribers.
 pub struct Publisher {
     view: ArcSwap<View>,
     feed: broadcast::Sender<Feed>,
@@ -24,32 +25,33 @@ impl Default for Publisher {
 }
 
 impl Publisher {
-    /// The newest view.
+    /// Returns the latest view.
     #[must_use]
     pub fn view(&self) -> Arc<View> {
         self.view.load_full()
     }
 
-    /// A view and what happens after it, without a gap.
+    /// Returns the latest view and a subscription to all later entries, with no gap between them.
     #[must_use]
     pub fn subscribe(&self) -> (Arc<View>, Subscription) {
-        // First the feed, then the view: what comes in between is in both, and the subscription skips it.
+        // Subscribe before loading the view. An entry applied in between is then in both, and the
+        // subscription skips it.
         let receiver = self.feed.subscribe();
         let view = self.view();
         let after = view.index();
         (view, Subscription::new(receiver, after))
     }
 
-    /// Shows a view, then the entries that led to it.
+    /// Publishes a view, then the entries that produced it.
     pub(crate) fn publish(&self, view: View, entries: Vec<Arc<Applied>>) {
         self.view.store(Arc::new(view));
         for entry in entries {
-            // An error means that nobody listens.
+            // An error only means that there are no subscribers.
             let _ = self.feed.send(Feed::Applied(entry));
         }
     }
 
-    /// Shows a view that no chain of events leads to.
+    /// Publishes a view that was not produced by events, and makes all subscribers resync.
     pub(crate) fn replace(&self, view: View) {
         self.view.store(Arc::new(view));
         let _ = self.feed.send(Feed::Resync);

@@ -1,7 +1,7 @@
-//! One snapshot file: what it covers, the state, and a checksum over both.
+//! The snapshot file, which holds the Raft metadata, the state and a checksum of both.
 //!
-//! Layout, little endian: magic `CLSNAP01`, length of the meta (4 bytes), meta in MessagePack, encoded state, CRC-32C of all before it. [`content`]
-//! seals that.
+//! Layout (little endian): magic `CLSNAP01`, metadata length (4 bytes), metadata in `MessagePack`,
+//! encoded state, CRC-32C of everything before it. [`content`] encrypts these bytes.
 
 mod content;
 
@@ -20,15 +20,16 @@ use crate::types::SnapshotMeta;
 const MAGIC: &[u8; 8] = b"CLSNAP01";
 const SUM: usize = 4;
 
-/// An open snapshot file. It stays readable when a newer one takes its name.
+/// An open snapshot file. It stays readable after a newer snapshot replaces it.
 #[derive(Debug, Clone)]
 pub struct SnapshotFile {
     content: Content,
-    /// Set while it is not under the name of the current one; removed with the last handle then.
+    /// Set while the file has a temporary name. The file is then removed when the last handle is
+    /// dropped.
     pub(crate) temporary: Option<Arc<Temporary>>,
 }
 
-/// A file that is removed unless it gets another name.
+/// A file that is removed on drop, unless it has been renamed.
 #[derive(Debug)]
 pub struct Temporary {
     pub(crate) disk: Arc<dyn Disk>,
@@ -37,69 +38,69 @@ pub struct Temporary {
 
 impl Drop for Temporary {
     fn drop(&mut self) {
-        // It is gone already when it has become the current snapshot.
+        // This fails harmlessly if the file has become the current snapshot.
         let _ = self.disk.remove(&self.name);
     }
 }
 
 impl SnapshotFile {
-    /// A handle on the current one.
+    /// Opens the file of the current snapshot.
     pub(crate) fn open(file: Box<dyn DiskFile>, seals: &Seals) -> io::Result<Self> {
         Ok(Self { content: Content::open(file.into(), seals)?, temporary: None })
     }
 
-    /// Makes a new one durable.
+    /// Syncs a newly written snapshot and opens it for reading.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Returns any I/O error.
     pub fn finish(fresh: Fresh, temporary: Temporary) -> io::Result<Self> {
         Ok(Self { content: fresh.finish()?, temporary: Some(Arc::new(temporary)) })
     }
 
-    /// Whether it is sealed as a new one would be.
+    /// Returns whether the file is encrypted the way a new snapshot would be.
     pub(crate) fn has_newest_seal(&self, seals: &Seals) -> bool {
         seals.is_newest(self.content.key())
     }
 
-    /// The same file, now that it has a lasting name.
+    /// Returns a handle to the same file, for use after it got its permanent name.
     pub(crate) fn kept(&self) -> Self {
         Self { content: self.content.clone(), temporary: None }
     }
 
-    /// Its size in bytes.
+    /// Returns the plaintext size in bytes.
     #[must_use]
     pub fn length(&self) -> u64 {
         self.content.length()
     }
 
-    /// At most `size` bytes from `offset`; fewer at the end.
+    /// Reads up to `size` bytes at `offset`. Returns fewer at the end of the file.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Returns any I/O error.
     pub fn piece(&self, offset: u64, size: usize) -> io::Result<Vec<u8>> {
         self.content.read(offset, size)
     }
 
-    /// All bytes.
+    /// Reads the entire file.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Returns any I/O error.
     pub fn bytes(&self) -> io::Result<Vec<u8>> {
         self.piece(0, usize::MAX)
     }
 
-    /// What it covers.
+    /// Reads the snapshot's Raft metadata.
     ///
     /// # Errors
-    /// When it cannot be read or is damaged.
+    /// Fails if the file cannot be read or is corrupt.
     pub fn meta(&self) -> io::Result<SnapshotMeta> {
         parse(&self.bytes()?).map(|(meta, _)| meta)
     }
 
-    /// The state in it.
+    /// Reads the state in the snapshot.
     ///
     /// # Errors
-    /// When it cannot be read or is damaged.
+    /// Fails if the file cannot be read or is corrupt.
     pub fn state(&self) -> io::Result<State> {
         let bytes = self.bytes()?;
         let (_, state) = parse(&bytes)?;
@@ -107,10 +108,10 @@ impl SnapshotFile {
     }
 }
 
-/// The bytes of a snapshot file.
+/// Encodes the content of a snapshot file.
 ///
 /// # Errors
-/// When the meta cannot be encoded, which ours can.
+/// Fails if the metadata cannot be encoded, which does not happen with our types.
 pub fn compose(meta: &SnapshotMeta, state: &State) -> io::Result<Vec<u8>> {
     let meta = rmp_serde::to_vec(meta).map_err(io::Error::other)?;
     let length = u32::try_from(meta.len()).map_err(io::Error::other)?;
@@ -120,15 +121,15 @@ pub fn compose(meta: &SnapshotMeta, state: &State) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The meta and the encoded state of a snapshot file's bytes.
+/// Verifies the checksum, and splits the file into the metadata and the encoded state.
 fn parse(bytes: &[u8]) -> io::Result<(SnapshotMeta, &[u8])> {
-    let (content, sum) = bytes.split_last_chunk::<SUM>().ok_or_else(|| damaged("it is cut off"))?;
+    let (content, sum) = bytes.split_last_chunk::<SUM>().ok_or_else(|| damaged("it is truncated"))?;
     if crc32c::crc32c(content) != u32::from_le_bytes(*sum) {
-        return Err(damaged("its checksum is wrong"));
+        return Err(damaged("checksum mismatch"));
     }
-    let rest = content.strip_prefix(MAGIC).ok_or_else(|| damaged("it is no snapshot of this version"))?;
-    let (length, rest) = rest.split_first_chunk::<4>().ok_or_else(|| damaged("it is cut off"))?;
-    let (meta, state) = rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or_else(|| damaged("it is cut off"))?;
+    let rest = content.strip_prefix(MAGIC).ok_or_else(|| damaged("unrecognized file format"))?;
+    let (length, rest) = rest.split_first_chunk::<4>().ok_or_else(|| damaged("it is truncated"))?;
+    let (meta, state) = rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or_else(|| damaged("it is truncated"))?;
     let meta = rmp_serde::from_slice(meta).map_err(damaged)?;
     Ok((meta, state))
 }
@@ -136,6 +137,6 @@ fn parse(bytes: &[u8]) -> io::Result<(SnapshotMeta, &[u8])> {
 fn damaged(why: impl std::fmt::Display) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
-        format!("the snapshot is damaged: {why}. Remove this manager from the cluster, empty its state directory and let it join anew"),
+        format!("the snapshot is corrupt: {why}. Remove this manager from the cluster, empty its state directory and join it again"),
     )
 }

@@ -1,4 +1,5 @@
-//! A disk's snapshots: one current file, replaced by renaming, and temporary ones that never survive a restart.
+//! Stores snapshots on disk. There is one current file, which is replaced by renaming. Temporary
+//! files never survive a restart.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,9 +15,9 @@ use crate::seal::Seals;
 use crate::types::SnapshotMeta;
 
 const CURRENT: &str = "snapshot";
-/// Prefix of files that are being written.
+/// The name prefix of files that are being written.
 const TEMPORARY: &str = "snapshot.";
-/// Time between two tries to write a snapshot, while the disk is full.
+/// The interval between attempts to write a snapshot while the disk is full.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// The snapshots of one manager.
@@ -28,10 +29,10 @@ pub struct Snapshots {
 }
 
 impl Snapshots {
-    /// Opens the current snapshot and removes what a crash left half-written.
+    /// Opens the current snapshot and removes partial files left by a crash.
     ///
     /// # Errors
-    /// When the directory cannot be read or the snapshot is damaged.
+    /// Fails if the directory cannot be read or the snapshot is corrupt.
     pub fn open(disk: Arc<dyn Disk>, seals: Seals) -> io::Result<Self> {
         for name in disk.names()?.iter().filter(|name| name.starts_with(TEMPORARY)) {
             disk.remove(name)?;
@@ -47,16 +48,16 @@ impl Snapshots {
         Ok(Self { disk, seals, current: Mutex::new(current), counter: AtomicU64::new(0) })
     }
 
-    /// The newest snapshot.
+    /// Returns the latest snapshot.
     #[must_use]
     pub fn current(&self) -> Option<(SnapshotMeta, SnapshotFile)> {
         self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// A new empty file for a snapshot that is written or received.
+    /// Creates an empty temporary file for a snapshot that is being built or received.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Returns any I/O error.
     pub fn temporary(&self) -> io::Result<(Fresh, Temporary)> {
         let number = self.counter.fetch_add(1, Ordering::Relaxed);
         let name = format!("{TEMPORARY}{number}");
@@ -65,11 +66,11 @@ impl Snapshots {
         Ok((Fresh::new(file, &self.seals)?, temporary))
     }
 
-    /// Writes a snapshot and makes it the current one, unless a newer one is there. Waits while the disk is full: a snapshot that comes
-    /// late only means that the log grows, within its own reserve.
+    /// Writes a snapshot and makes it current, unless a newer one exists. Waits while the disk is
+    /// full: a late snapshot only makes the log longer, and the log has its own preallocated space.
     ///
     /// # Errors
-    /// Whatever the system says, except that the disk is full.
+    /// Returns any I/O error except a full disk.
     pub fn build(&self, meta: &SnapshotMeta, state: &State) -> io::Result<SnapshotFile> {
         let bytes = compose(meta, state)?;
         let mut told = false;
@@ -77,7 +78,7 @@ impl Snapshots {
             match self.write(&bytes).and_then(|file| self.make_current(meta, &file).map(|()| file)) {
                 Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                     if !std::mem::replace(&mut told, true) {
-                        tracing::warn!(bytes = bytes.len(), "the disk is full: the snapshot waits for room");
+                        tracing::warn!(bytes = bytes.len(), "the disk is full; waiting for space to write the snapshot");
                     }
                     wait();
                 }
@@ -86,13 +87,13 @@ impl Snapshots {
         }
     }
 
-    /// Checks a snapshot, makes it the current one and gives its state.
+    /// Validates a snapshot, makes it current and returns its state.
     ///
     /// # Errors
-    /// When it is damaged, is not what `meta` says, or cannot be kept.
+    /// Fails if the snapshot is corrupt, does not match `meta`, or cannot be stored.
     pub fn install(&self, meta: &SnapshotMeta, snapshot: &SnapshotFile) -> io::Result<State> {
         if snapshot.meta()? != *meta {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the snapshot covers other entries than its sender says"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the snapshot does not match the metadata sent with it"));
         }
         let state = snapshot.state()?;
         let ours = snapshot.temporary.as_ref().is_some_and(|temporary| Arc::ptr_eq(&temporary.disk, &self.disk));
@@ -107,10 +108,11 @@ impl Snapshots {
         SnapshotFile::finish(fresh, temporary)
     }
 
-    /// Writes the current snapshot anew when it has not the newest seal. When it returns, nothing with an older one, or none, is left.
+    /// Rewrites the current snapshot unless it already uses the newest key. On return, it is
+    /// neither plaintext nor encrypted with an older key.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Returns any I/O error.
     pub fn renew(&self) -> io::Result<()> {
         match self.current() {
             Some((meta, file)) if !file.has_newest_seal(&self.seals) => self.make_current(&meta, &file),
@@ -120,11 +122,11 @@ impl Snapshots {
 
     fn make_current(&self, meta: &SnapshotMeta, file: &SnapshotFile) -> io::Result<()> {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        // One that was received while this one was built is newer.
+        // A newer snapshot may have been received while this one was being built.
         if current.as_ref().is_some_and(|(newest, _)| newest.last_log_id > meta.last_log_id) {
             return Ok(());
         }
-        // It may have been begun before there was a newer key.
+        // The key may have been rotated since this file was started.
         let file = if file.has_newest_seal(&self.seals) { file.clone() } else { self.write(&file.bytes()?)? };
         if let Some(temporary) = &file.temporary {
             self.disk.rename(&temporary.name, CURRENT)?;
@@ -134,7 +136,7 @@ impl Snapshots {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "it runs on a thread that may block")]
+#[expect(clippy::disallowed_methods, reason = "this runs on a thread that may block")]
 fn wait() {
     thread::sleep(RETRY);
 }

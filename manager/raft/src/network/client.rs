@@ -1,6 +1,7 @@
-//! The sending end: one channel for each peer, a deadline on every call.
+//! The Raft client, with one channel per peer and a deadline on every call.
 //!
-//! A peer that refuses or is gone is *unreachable* (openraft waits before it tries again); a call that takes too long *timed out*.
+//! A peer that rejects a call or is down is reported as *unreachable*, which makes openraft back
+//! off before it retries. A call that exceeds its deadline is reported as *timed out*.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -37,12 +38,14 @@ use crate::raft::config::RaftConfig;
 use crate::raft::vigil::Vigil;
 use crate::types::{Types, Vote};
 
-/// Slowest transfer of a snapshot that is waited for, in bytes a second, after [`SNAPSHOT_START`].
+/// The slowest tolerated snapshot transfer rate. It determines the time allowed in addition to
+/// [`SNAPSHOT_BASE_TIMEOUT`].
 const SNAPSHOT_RATE: u64 = 1 << 20;
-/// Time for a snapshot of no size.
+/// The timeout for sending an empty snapshot.
 const SNAPSHOT_START: Duration = Duration::from_secs(30);
 
-/// Makes clients. All clients of one peer share a channel, but a snapshot has its own, so that it does not hold up heartbeats.
+/// Creates clients for openraft. All clients for one peer share a channel, except that snapshots
+/// get their own, so that they do not delay heartbeats.
 pub struct Network {
     peers: Peers,
     vigil: Arc<Vigil>,
@@ -51,7 +54,7 @@ pub struct Network {
     append_deadline: Duration,
 }
 
-/// The channels to the other managers. A clone shares them.
+/// The channels to the other managers. Clones share the channels.
 #[derive(Clone)]
 pub struct Peers {
     pub(crate) id: u64,
@@ -61,13 +64,13 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// The shared channel to an address.
+    /// Returns the shared channel to an address.
     fn channel(&self, address: SocketAddr) -> Channel {
         let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         channels.entry(address).or_insert_with(|| self.dial.dial(address)).clone()
     }
 
-    /// A stub for calls to an address, and the label for `target`.
+    /// Returns a gRPC stub for an address, and the recipient to put in messages for `target`.
     pub(crate) fn stub(&self, target: u64, address: SocketAddr) -> (RaftClient<Channel>, Label) {
         (stub(self.channel(address)), Label { cluster: self.cluster, target })
     }
@@ -78,14 +81,15 @@ fn stub(channel: Channel) -> RaftClient<Channel> {
 }
 
 impl Network {
-    /// A network for the manager of `config`, whose votes say what `vigil` knows.
+    /// Creates the factory for the manager in `config`. Its vote requests include the leader that
+    /// `vigil` has found to be down.
     pub fn new(config: &RaftConfig, vigil: Arc<Vigil>) -> Self {
         let (id, cluster, dial) = (config.raft_id, config.cluster_id, config.dial.clone());
         let peers = Peers { id, cluster, dial, channels: Arc::default() };
         Self { peers, vigil, matched: Matched::default(), contacts: Mutex::default(), append_deadline: config.timing.append_deadline() }
     }
 
-    /// The channels, for other calls than openraft's.
+    /// Returns the channels, for calls that do not come from openraft.
     pub(crate) fn peers(&self) -> Peers {
         self.peers.clone()
     }
@@ -124,27 +128,28 @@ impl RaftNetworkFactory<Types> for Network {
     }
 }
 
-/// The sending end to one peer.
+/// The client for one peer.
 pub struct Client {
     id: u64,
     label: Label,
     address: String,
-    /// None when the address cannot be read.
+    /// `None` if the address cannot be parsed.
     client: Option<RaftClient<Channel>>,
     vigil: Arc<Vigil>,
     matched: Matched,
     contact: Contact,
     is_for_heartbeats: bool,
-    /// The row that heartbeats go through, between two of them. openraft would open one for each.
+    /// The stream that is reused for all heartbeats. openraft would otherwise open one per
+    /// heartbeat.
     beats: Option<Beats>,
     append_deadline: Duration,
 }
 
-/// An openraft error without a remote part.
+/// An openraft RPC error that carries no remote error.
 type CallError = RPCError<Types>;
 
 impl Client {
-    /// Sends one message and reads the answer, within `deadline`.
+    /// Sends one request and decodes the response, within `deadline`.
     async fn call<Q, A, F, Fut>(&self, action: RPCTypes, deadline: Duration, content: &Q, send: F) -> Result<A, CallError>
     where
         Q: Serialize,
@@ -162,7 +167,7 @@ impl Client {
     }
 
     fn connected(&self) -> Result<RaftClient<Channel>, Unreachable<Types>> {
-        self.client.clone().ok_or_else(|| Unreachable::from_string(format!("`{}` is no address", self.address)))
+        self.client.clone().ok_or_else(|| Unreachable::from_string(format!("`{}` is not a valid address", self.address)))
     }
 
     fn late(&self, action: RPCTypes, timeout: Duration) -> Timeout<Types> {
@@ -172,13 +177,13 @@ impl Client {
     fn failed(&self, status: &Status) -> CallError {
         let text = format!("{}: {}", self.address, status.message());
         match status.code() {
-            // The peer is there, and overloaded or busy: again at once.
+            // The peer is up but overloaded or busy, so retry without a backoff.
             Code::ResourceExhausted | Code::Aborted | Code::DeadlineExceeded => NetworkError::from_string(text).into(),
             _ => Unreachable::from_string(text).into(),
         }
     }
 
-    /// An answer that makes sense to openraft; how the peer answers is said when it changes.
+    /// Reports a follower that lost entries as unreachable, and logs changes in the peer's health.
     fn checked(&self, answer: Result<StreamAppendResult<Types>, CallError>) -> Result<StreamAppendResult<Types>, CallError> {
         let (manager, address) = (self.label.target, &self.address);
         let answer = answer.inspect_err(|error| self.contact.lost(manager, address, error))?;
@@ -205,7 +210,8 @@ impl Client {
         self.checked(answer)
     }
 
-    /// Opens a row of appends. openraft waits out its pause after a failure where it gives the first one, so nobody is called before.
+    /// Opens an append stream. Waits for the first request before connecting, because openraft
+    /// applies its backoff by delaying that request.
     async fn open_row<S>(&self, mut requests: S, deadline: Duration) -> Result<Option<Row>, CallError>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
@@ -238,7 +244,7 @@ impl Client {
     }
 }
 
-/// Feeds a snapshot into a stream, piece by piece; stops when the stream is gone.
+/// Sends a snapshot into a channel in chunks. Stops if the receiver is dropped.
 fn read_pieces(head: RaftMessage, file: &SnapshotFile, sender: &tokio::sync::mpsc::Sender<SnapshotPiece>) -> std::io::Result<()> {
     let mut head = Some(head);
     let mut offset = 0;
@@ -260,7 +266,8 @@ impl RaftNetworkV2<Types> for Client {
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, CallError> {
-        // The peer answers when its disk has synced; openraft's limit is one heartbeat, which a busy disk does not keep.
+        // The peer responds only after syncing. openraft's timeout is one heartbeat interval, which
+        // is too short for a busy disk.
         let deadline = option.hard_ttl().max(self.append_deadline);
         self.call(RPCTypes::AppendEntries, deadline, &request, |mut client, message| async move { client.append(message).await }).await
     }

@@ -1,4 +1,5 @@
-//! How another manager answers this one, said when it changes: calls go on several times a second, and so would their complaints.
+//! Logs changes in the health of a peer. Calls are retried several times per second, so logging
+//! each failure would flood the log.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -7,18 +8,18 @@ use openraft::errors::RPCError;
 use super::matched::Reverted;
 use crate::types::Types;
 
-/// How a manager answers.
+/// The health of a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Answers {
-    /// As it should.
+    /// The peer responds normally.
     Well,
-    /// Not at all, or not in time.
+    /// The peer does not respond, or not in time.
     Not,
-    /// Without what it had acknowledged.
+    /// The peer has lost entries that it acknowledged.
     Reverted,
 }
 
-/// What was said last of one manager. A clone is the same one.
+/// The last logged health of one peer. Clones share the state.
 #[derive(Debug, Clone)]
 pub(crate) struct Contact(Arc<Mutex<Answers>>);
 
@@ -29,29 +30,29 @@ impl Default for Contact {
 }
 
 impl Contact {
-    /// Whether this is news.
+    /// Sets the state and returns whether it changed.
     fn is_new(&self, now: Answers) -> bool {
         std::mem::replace(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner), now) != now
     }
 
-    /// It answered.
+    /// Records a successful call.
     pub(crate) fn well(&self, manager: u64, address: &str) {
         if self.is_new(Answers::Well) {
-            tracing::info!(manager, address, "a manager answers again");
+            tracing::info!(manager, address, "a manager is responding again");
         }
     }
 
-    /// It did not.
+    /// Records a failed call.
     pub(crate) fn lost(&self, manager: u64, address: &str, error: &RPCError<Types>) {
         if self.is_new(Answers::Not) {
-            tracing::warn!(manager, address, %error, "a manager does not answer; it is called until it does");
+            tracing::warn!(manager, address, %error, "a manager is not responding; retrying until it does");
         }
     }
 
-    /// It lost what it had.
+    /// Records that the peer lost acknowledged entries.
     pub(crate) fn reverted(&self, manager: u64, address: &str, error: Reverted) {
         if self.is_new(Answers::Reverted) {
-            tracing::error!(manager, address, %error, "a manager is left out");
+            tracing::error!(manager, address, %error, "a manager is excluded from replication");
         }
     }
 }

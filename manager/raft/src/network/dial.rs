@@ -1,24 +1,25 @@
-//! How a manager reaches another one.
+//! Opens connections to other managers.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use tonic::transport::{Channel, Endpoint};
 
-/// Brings connections with this node's credentials.
+/// Opens connections that are authenticated with this node's credentials.
 pub trait Dial: Send + Sync + 'static {
-    /// A channel that connects when it is first used, and again after a break. It should give up connecting after about a second: to a
-    /// machine that is gone, nothing else says so.
+    /// Returns a channel that connects on first use and reconnects after a failure. It should use a
+    /// connect timeout of about one second, because nothing else detects a host that has
+    /// disappeared.
     fn dial(&self, address: SocketAddr) -> Channel;
 }
 
-/// Connections without encryption, for tests and measurements on one machine.
+/// Opens unencrypted connections, for tests and benchmarks on one machine.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct PlainDial;
 
 impl Dial for PlainDial {
     fn dial(&self, address: SocketAddr) -> Channel {
-        // An address always makes a valid URI.
+        // A socket address always forms a valid URI.
         Endpoint::from_shared(format!("http://{address}"))
             .unwrap_or_else(|_| Endpoint::from_static("http://invalid.invalid"))
             .connect_timeout(Duration::from_secs(1))

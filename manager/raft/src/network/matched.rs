@@ -1,8 +1,10 @@
-//! Notices followers that lost what they had acknowledged: a disk that was set back, a directory from a backup.
+//! Detects followers that have lost acknowledged entries, for example because their disk was rolled
+//! back or their directory was restored from a backup.
 //!
-//! A leader cannot repair such a follower: it may have voted and promised what it no longer knows, and openraft takes the answer for a
-//! defect of the leader. So the answer is turned into "unreachable": the follower stays out until it is removed and joins anew, and the
-//! leader goes on with the others.
+//! The leader cannot repair such a follower, because it may also have forgotten its votes, and
+//! openraft treats its response as a bug in the leader. The response is therefore reported as
+//! "unreachable". The follower stays excluded until it is removed and joins again, and the leader
+//! continues with the other managers.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,7 +13,8 @@ use openraft::raft::{StreamAppendError, StreamAppendResult};
 
 use crate::types::Types;
 
-/// What each follower has acknowledged to this leader. A clone is the same one.
+/// Tracks the highest index that each follower has acknowledged to this leader. Clones share the
+/// state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Matched {
     followers: Arc<Mutex<HashMap<u64, Follower>>>,
@@ -23,13 +26,14 @@ struct Follower {
     index: Option<u64>,
 }
 
-/// A follower lacks entries that it had.
+/// A follower no longer has entries that it acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("it lost entries that it had acknowledged: remove this manager, empty its state directory and let it join anew")]
+#[error("it has lost acknowledged entries: remove this manager, empty its state directory and join it again")]
 pub(crate) struct Reverted;
 
 impl Matched {
-    /// This manager sends as the leader of `term`. What was acknowledged to it in earlier terms may rightly have been taken back since.
+    /// Records that this manager is sending as the leader of `term`. Acknowledgments from earlier
+    /// terms are discarded, because those entries may legitimately have been truncated since.
     pub(crate) fn lead(&self, target: u64, term: u64) {
         let mut followers = self.followers.lock().unwrap_or_else(PoisonError::into_inner);
         let follower = followers.entry(target).or_default();
@@ -38,10 +42,10 @@ impl Matched {
         }
     }
 
-    /// Takes an answer in.
+    /// Records a follower's response.
     ///
     /// # Errors
-    /// When the follower says that it lacks what it had.
+    /// Fails if the follower reports a conflict at an index that it has acknowledged.
     pub(crate) fn check(&self, target: u64, answer: &StreamAppendResult<Types>) -> Result<(), Reverted> {
         let mut followers = self.followers.lock().unwrap_or_else(PoisonError::into_inner);
         let follower = followers.entry(target).or_default();
@@ -70,7 +74,7 @@ mod tests {
         let matched = Matched::default();
         matched.lead(2, 1);
         let lacks = |index| Err(StreamAppendError::Conflict(id(index)));
-        assert_eq!(matched.check(2, &lacks(5)), Ok(()), "the leader looks for where the logs part");
+        assert_eq!(matched.check(2, &lacks(5)), Ok(()), "the leader is searching for where the logs diverge");
         assert_eq!(matched.check(2, &Ok(Some(id(5)))), Ok(()));
         assert_eq!(matched.check(2, &lacks(6)), Ok(()));
         assert_eq!(matched.check(2, &lacks(5)), Err(Reverted));

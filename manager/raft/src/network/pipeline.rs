@@ -1,4 +1,5 @@
-//! Appends in a row over one call, both ends: entries flow while earlier ones are still being synced, and answers come in order.
+//! Pipelined appends over one streaming call, for both client and server. Entries are sent while
+//! earlier ones are still being synced, and the responses arrive in order.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,14 +23,14 @@ use super::wire::{Label, read};
 use crate::machine::Machine;
 use crate::types::Types;
 
-/// Answers as the receiving end sends them.
+/// The stream of responses that the server sends.
 pub(crate) type Answers = Pin<Box<dyn Stream<Item = Result<RaftMessage, Status>> + Send>>;
 
-/// Answers as openraft reads them.
+/// The stream of append results that openraft reads.
 pub(crate) type Appended<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>;
 
-/// The receiving end: feeds appends to Raft and sends its answers back. A message that is not for this manager, or cannot be read, ends the
-/// row with the reason.
+/// The server side: passes appends to Raft and streams back its responses. A message that is
+/// misaddressed or cannot be decoded ends the stream with that error.
 pub(super) fn answer(label: Label, raft: &openraft::Raft<Types, Machine>, messages: Streaming<RaftMessage>) -> Answers {
     let failure = Arc::<Mutex<Option<Status>>>::default();
     let keeper = failure.clone();
@@ -42,21 +43,21 @@ pub(super) fn answer(label: Label, raft: &openraft::Raft<Types, Machine>, messag
     Box::pin(results.chain(ending.filter_map(|failure| async move { failure.map(Err) })))
 }
 
-/// The sending end, while it is open.
+/// The client side of an open append stream.
 pub(super) struct Row {
     answers: Streaming<RaftMessage>,
-    /// Appends that were sent and not answered.
+    /// The number of appends that await a response.
     open: Arc<AtomicUsize>,
 }
 
-/// Opens a row: appends are sent as `requests` gives them.
+/// Opens an append stream that sends each append as `requests` yields it.
 pub(super) async fn open<S>(label: Label, mut client: RaftClient<Channel>, requests: S) -> Result<Row, Status>
 where
     S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + 'static,
 {
     let open = Arc::<AtomicUsize>::default();
     let sent = open.clone();
-    // What cannot be encoded ends the row; openraft's messages can.
+    // An encoding failure would end the stream, but openraft's messages can always be encoded.
     let messages = tokio_stream::StreamExt::map_while(requests, move |request| {
         sent.fetch_add(1, Ordering::Relaxed);
         label.message(&request).ok()
@@ -66,7 +67,8 @@ where
 }
 
 impl Row {
-    /// The answers for openraft. An append that is not answered within `deadline` is `late`; silence without an open append is fine.
+    /// Returns the results for openraft. Yields `late` if an outstanding append gets no response
+    /// within `deadline`. An idle stream does not time out.
     pub(super) fn appended<'s>(
         self,
         deadline: Duration,
@@ -103,25 +105,28 @@ impl Row {
     }
 }
 
-/// A row with nothing under way, for heartbeats. Who gives one up drops the row with it, so no answer is taken for a later one's.
+/// An append stream for heartbeats, with no request in flight. Abandoning a heartbeat drops the
+/// stream, so that its response cannot be mistaken for that of a later one.
 pub(super) struct Beats {
     requests: mpsc::Sender<AppendEntriesRequest<Types>>,
     answers: Streaming<RaftMessage>,
 }
 
 impl Beats {
-    /// Sends one through this row, or a new one. The row comes back unless the peer refused: it ends the row then.
+    /// Sends a heartbeat on the given stream, or on a new one. Returns the stream for reuse, unless
+    /// the peer rejected the heartbeat and therefore closes it.
     pub(super) async fn send(
         row: Option<Self>,
         label: Label,
         client: RaftClient<Channel>,
         beat: AppendEntriesRequest<Types>,
     ) -> Result<(StreamAppendResult<Types>, Option<Self>), Status> {
-        let ended = || Status::unavailable("the row of heartbeats has ended");
+        let ended = || Status::unavailable("the heartbeat stream was closed");
         let mut row = match row {
             Some(row) => row.requests.try_send(beat).map(|()| row).map_err(|_| ended())?,
             None => {
-                // The first goes with the call: openraft waits for one period, and that may be too short for two round trips.
+                // Send the first heartbeat with the call itself. openraft waits only one heartbeat
+                // interval, which may be too short for two round trips.
                 let (requests, later) = mpsc::channel(1);
                 let all = futures::stream::iter([beat]).chain(ReceiverStream::new(later));
                 Self { requests, answers: open(label, client, all).await?.answers }
@@ -133,5 +138,5 @@ impl Beats {
     }
 }
 
-/// An append was not answered in time.
+/// An append got no response in time.
 struct Late;

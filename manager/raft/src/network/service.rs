@@ -1,4 +1,5 @@
-//! The receiving end of the managers' messages. Who may call is checked before (`cluster_api::guard`); here is checked whom they mean.
+//! The Raft gRPC server. Callers are authorized earlier (`cluster_api::guard`); this module checks
+//! that a message is addressed to this manager.
 
 use std::io;
 use std::sync::Arc;
@@ -19,17 +20,17 @@ use crate::platform::{Platform, Tokio};
 use crate::raft::vigil::Vigil;
 use crate::types::{SnapshotMeta, Types, Vote};
 
-/// Largest snapshot that is received, in bytes.
+/// The maximum size of a received snapshot.
 const SNAPSHOT_BYTES: u64 = 1 << 30;
 
-/// Gives new managers their seats; the leader's part of `cluster-manager`.
+/// Adds new managers to the Raft group. The manager server implements this on the leader.
 #[tonic::async_trait]
 pub trait Seats: Send + Sync + 'static {
-    /// A new manager asks for its seat.
+    /// Handles a new manager's request for Raft membership.
     async fn seat(&self, request: Request<SeatRequest>) -> Result<Response<SeatResponse>, Status>;
 }
 
-/// The service.
+/// The Raft gRPC service.
 pub struct Service {
     label: Label,
     raft: openraft::Raft<Types, Machine>,
@@ -54,10 +55,11 @@ impl Service {
         self.label.message(content).map(Response::new)
     }
 
-    /// Writes the pieces into a file; gives what the first one says, too.
+    /// Writes the chunks of a snapshot to a file. Also returns the vote and the metadata from the
+    /// first chunk.
     async fn receive(&self, pieces: &mut Streaming<SnapshotPiece>) -> Result<(Vote, SnapshotMeta, SnapshotFile), Status> {
-        let first = pieces.message().await?.ok_or_else(|| Status::invalid_argument("a snapshot without a piece"))?;
-        let head = first.head.as_ref().ok_or_else(|| Status::invalid_argument("a snapshot without a head"))?;
+        let first = pieces.message().await?.ok_or_else(|| Status::invalid_argument("the snapshot stream is empty"))?;
+        let head = first.head.as_ref().ok_or_else(|| Status::invalid_argument("the snapshot has no header"))?;
         let (vote, meta) = self.label.open(head)?;
         let snapshots = self.snapshots.clone();
         let (mut fresh, temporary) = beside(move || snapshots.temporary()).await?;
@@ -66,7 +68,7 @@ impl Service {
         while let Some(SnapshotPiece { head: _, data }) = piece {
             length += data.len() as u64;
             if length > SNAPSHOT_BYTES {
-                return Err(Status::resource_exhausted("the snapshot is over 1 GiB"));
+                return Err(Status::resource_exhausted("the snapshot exceeds 1 GiB"));
             }
             fresh = write_piece(fresh, data).await?;
             piece = pieces.message().await?;
@@ -79,11 +81,11 @@ async fn write_piece(mut fresh: Fresh, data: Vec<u8>) -> Result<Fresh, Status> {
     beside(move || fresh.append(&data).map(|()| fresh)).await
 }
 
-/// Makes the file durable before it may count.
+/// Syncs and verifies the file, before it can be installed.
 async fn finish(fresh: Fresh, temporary: Temporary) -> Result<SnapshotFile, Status> {
     beside(move || {
         let file = SnapshotFile::finish(fresh, temporary)?;
-        // Damage is found here, where the sender can try again, and not when it is installed.
+        // Detect corruption here, where the sender can retry, rather than during installation.
         file.meta().map(|_| file)
     })
     .await
@@ -93,13 +95,13 @@ async fn beside<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send +
     Tokio::beside(work).await.map_err(unwritten)
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "it is used as a function for map_err")]
+#[expect(clippy::needless_pass_by_value, reason = "it is passed to map_err as a function")]
 fn unwritten(error: io::Error) -> Status {
-    Status::unavailable(format!("the snapshot cannot be kept: {error}"))
+    Status::unavailable(format!("failed to store the snapshot: {error}"))
 }
 
 pub(super) fn stopped(error: impl std::fmt::Display) -> Status {
-    Status::unavailable(format!("this manager's raft has stopped: {error}"))
+    Status::unavailable(format!("raft has stopped on this manager: {error}"))
 }
 
 #[tonic::async_trait]
@@ -117,7 +119,8 @@ impl RaftRpc for Service {
 
     async fn vote(&self, request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
         let (mut message, gone): (VoteRequest<Types>, Option<u64>) = self.label.open(request.get_ref())?;
-        // Both lost the same leader: its lease is no reason to wait.
+        // Both managers have found the same leader to be down, so there is no need to wait for its
+        // lease to expire.
         message.leadership_transfer |= gone.is_some() && gone == self.vigil.gone();
         self.answer(&self.raft.vote(message).await.map_err(stopped)?)
     }

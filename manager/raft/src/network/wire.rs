@@ -1,4 +1,5 @@
-//! From openraft's messages to ours and back: MessagePack inside, the address label outside.
+//! Encodes and decodes openraft's messages: a `MessagePack` payload in a protobuf envelope that
+//! names the recipient.
 
 use cluster_api::pb::RaftMessage;
 use cluster_types::ClusterId;
@@ -6,51 +7,52 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tonic::Status;
 
-/// Bytes of snapshot in one piece.
+/// The size of one snapshot chunk.
 pub const PIECE_BYTES: usize = 512 << 10;
 
-/// Largest message that either end takes, in bytes: the design's limit and the envelope.
+/// The maximum size of a message on either side: the cluster's message limit plus the envelope.
 pub const MESSAGE_BYTES: usize = cluster_types::limits::MESSAGE_BYTES + (64 << 10);
 
-/// Who a message is for.
+/// The intended recipient of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Label {
-    /// The cluster.
+    /// The cluster id.
     pub cluster: ClusterId,
-    /// The receiver's Raft id.
+    /// The recipient's Raft id.
     pub target: u64,
 }
 
 impl Label {
-    /// A message for this receiver.
+    /// Encodes a message for this recipient.
     ///
     /// # Errors
-    /// `Internal` when it cannot be encoded, which openraft's can.
+    /// Returns `Internal` if encoding fails, which does not happen with openraft's messages.
     pub fn message<T: Serialize>(self, content: &T) -> Result<RaftMessage, Status> {
         let payload = rmp_serde::to_vec(content).map_err(|error| Status::internal(error.to_string()))?;
         Ok(RaftMessage { cluster_id: self.cluster.to_string(), target: self.target, payload })
     }
 
-    /// The content of a message, when it is for this receiver.
+    /// Checks that a message is for this recipient and decodes its payload.
     ///
     /// # Errors
-    /// `FailedPrecondition` when it is for somebody else, `InvalidArgument` when it cannot be read.
+    /// Returns `FailedPrecondition` if it is for another recipient, or `InvalidArgument` if it
+    /// cannot be decoded.
     pub fn open<T: DeserializeOwned>(self, message: &RaftMessage) -> Result<T, Status> {
         if message.cluster_id != self.cluster.to_string() {
-            return Err(Status::failed_precondition(format!("this manager belongs to the cluster {}", self.cluster)));
+            return Err(Status::failed_precondition(format!("this manager belongs to cluster {}", self.cluster)));
         }
         if message.target != self.target {
             let (meant, is) = (message.target, self.target);
-            return Err(Status::failed_precondition(format!("this manager has the raft id {is}, not {meant}")));
+            return Err(Status::failed_precondition(format!("this manager has raft id {is}, not {meant}")));
         }
         read(message)
     }
 }
 
-/// The content of an answer.
+/// Decodes the payload of a message without checking its recipient.
 ///
 /// # Errors
-/// `InvalidArgument` when it cannot be read.
+/// Returns `InvalidArgument` if it cannot be decoded.
 pub fn read<T: DeserializeOwned>(message: &RaftMessage) -> Result<T, Status> {
-    rmp_serde::from_slice(&message.payload).map_err(|error| Status::invalid_argument(format!("a raft message cannot be read: {error}")))
+    rmp_serde::from_slice(&message.payload).map_err(|error| Status::invalid_argument(format!("failed to decode a raft message: {error}")))
 }

@@ -1,4 +1,4 @@
-//! What a manager's Raft is started with.
+//! The configuration and timing of a manager's Raft instance.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -12,51 +12,57 @@ use super::error::StartError;
 use crate::network::dial::Dial;
 use crate::seal::Seals;
 
-/// Entries after which a snapshot is made.
+/// The number of entries between snapshots.
 const SNAPSHOT_ENTRIES: u64 = 10_000;
-/// Entries kept behind a snapshot, so that a follower that was away for a moment needs no snapshot.
+/// The number of entries kept after a snapshot covers them, so that a follower that was briefly
+/// unreachable needs no snapshot.
 const KEPT_ENTRIES: u64 = 1_000;
-/// Most entries in one message; its bytes are bounded by the log.
+/// The maximum number of entries in one message. The log store limits their total size.
 const MESSAGE_ENTRIES: u64 = 1_024;
 
-/// What a manager's Raft is started with.
+/// The configuration of a manager's Raft instance.
 #[derive(Clone)]
 pub struct RaftConfig {
-    /// Its directory, made with mode 0700; nobody else writes there.
+    /// The Raft directory, which is created with mode 0700. Nothing else may write to it.
     pub dir: PathBuf,
-    /// Its id in the group; 1 for the first manager. Never given twice in a cluster's life.
+    /// The manager's Raft id, which is 1 for the first manager. Ids are never reused within a
+    /// cluster.
     pub raft_id: u64,
-    /// The cluster that it belongs to.
+    /// The cluster that the manager belongs to.
     pub cluster_id: ClusterId,
-    /// Where other managers reach it.
+    /// The address at which other managers reach this manager.
     pub address: SocketAddr,
-    /// Brings connections to other managers.
+    /// Opens connections to other managers.
     pub dial: Arc<dyn Dial>,
-    /// How patient it is.
+    /// The heartbeat interval and the timeouts.
     pub timing: Timing,
-    /// What its log and snapshots are sealed with.
+    /// The keys that encrypt the log and the snapshots.
     pub seals: Seals,
 }
 
-/// How patient the group is. All managers of a cluster use the same.
+/// The heartbeat interval and the timeouts of the Raft group. All managers in a cluster use the
+/// same values.
 ///
-/// A follower holds a leader for alive for `election_max` after its last message (its lease), then waits for `election_min` to
-/// `election_max` more before it stands itself. So a killed leader is replaced after `election_max + election_min` at the earliest.
+/// A follower considers the leader alive for `election_max` after its last message (the leader
+/// lease). It then waits between `election_min` and `election_max` before it starts an election. A
+/// failed leader is therefore replaced after `election_max + election_min` at the earliest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
-    /// Time between two heartbeats. Also the limit for a heartbeat's answer, so it must be well above the network's round trip.
+    /// The heartbeat interval. It is also the timeout for a heartbeat response, so it must be well
+    /// above the network round-trip time.
     pub heartbeat: Duration,
-    /// Shortest wait before standing for election.
+    /// The minimum election timeout.
     pub election_min: Duration,
-    /// Longest wait before standing for election, and the leader's lease.
+    /// The maximum election timeout, which is also the duration of the leader lease.
     pub election_max: Duration,
-    /// How long a proposal or barrier may take in all.
+    /// The total timeout of a proposal or barrier.
     pub propose: Duration,
 }
 
 impl Default for Timing {
-    /// For managers some tens of milliseconds apart, on machines that are busy with containers. A leader whose process dies is replaced
-    /// sooner, see [`super::vigil`]; these times are for machines that vanish and networks that are cut.
+    /// Returns values for managers that are tens of milliseconds apart, on hosts that are busy
+    /// running containers. They apply to hosts that disappear and to network partitions. A leader
+    /// whose process dies is replaced sooner; see [`super::leader_watch`].
     fn default() -> Self {
         Self {
             heartbeat: Duration::from_millis(250),
@@ -68,16 +74,17 @@ impl Default for Timing {
 }
 
 impl Timing {
-    /// How long an append may take: long enough for a slow disk, short enough to notice a peer that is gone.
+    /// Returns the timeout of an append: long enough for a slow disk, and short enough to detect a
+    /// failed peer.
     #[must_use]
     pub fn append_deadline(&self) -> Duration {
         self.election_max * 2
     }
 
-    /// openraft's settings.
+    /// Returns the openraft configuration.
     ///
     /// # Errors
-    /// `Timing` when they contradict each other.
+    /// Returns `Timing` if the values are inconsistent.
     pub fn settings(&self, cluster: &ClusterId) -> Result<Config, StartError> {
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let settings = Config {
@@ -86,7 +93,8 @@ impl Timing {
             election_timeout_min: millis(self.election_min),
             election_timeout_max: millis(self.election_max),
             enable_pre_vote: Some(true),
-            // A leader that comes back asks for votes like anybody else: its state may be older than what it acknowledged.
+            // A restarted leader must win a new election, because its state may be older than what
+            // it acknowledged.
             enable_leader_restore: Some(false),
             max_payload_entries: MESSAGE_ENTRIES,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),

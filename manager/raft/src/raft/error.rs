@@ -1,4 +1,4 @@
-//! What can go wrong, as callers see it.
+//! The errors that the Raft handle returns.
 
 use std::io;
 use std::net::SocketAddr;
@@ -6,33 +6,33 @@ use std::path::{Path, PathBuf};
 
 use crate::log::LogError;
 
-/// Why a manager's Raft cannot start.
+/// An error that prevents Raft from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The directory cannot be used.
-    #[error("the raft directory {path} cannot be used")]
+    #[error("cannot use the raft directory {path}")]
     Directory {
-        /// Which.
+        /// The directory.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The directory is another manager's.
-    #[error("the raft directory belongs to {found}, but this manager is {wanted}: a manager that was made anew needs an empty directory")]
+    /// The directory belongs to another manager.
+    #[error("the raft directory belongs to {found}, but this is {wanted}; a recreated manager needs an empty directory")]
     Identity {
-        /// Who wrote the directory.
+        /// The identity stored in the directory.
         found: String,
-        /// Who wants to use it.
+        /// The identity of this manager.
         wanted: String,
     },
     /// The log cannot be used.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// The timing makes no sense.
-    #[error("the raft timing is not usable: {0}")]
+    /// The timing values are inconsistent.
+    #[error("invalid raft timing: {0}")]
     Timing(String),
-    /// openraft refused.
-    #[error("raft did not start: {0}")]
+    /// openraft failed to start.
+    #[error("failed to start raft: {0}")]
     Stopped(String),
 }
 
@@ -43,49 +43,50 @@ impl StartError {
     }
 }
 
-/// Why a proposal or barrier has no result.
+/// An error from a proposal or barrier.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Another manager leads, or nobody does. Nothing was applied, except when an earlier try of the same request was: propose it there,
-    /// with the same request id.
-    #[error("this manager is not the leader{}", .leader.map_or_else(String::new, |leader| format!(": {leader} is")))]
+    /// This manager is not the leader. Nothing was applied, unless by an earlier attempt of the
+    /// same request. Retry on the leader with the same request id.
+    #[error("this manager is not the leader{}", .leader.map_or_else(String::new, |leader| format!("; the leader is {leader}")))]
     NotLeader {
-        /// Where the leader is, when that is known.
+        /// The leader's address, if known.
         leader: Option<SocketAddr>,
     },
-    /// This manager cannot take writes now; the text says why. Nothing was applied.
-    #[error("writes are not possible now: {0}")]
+    /// This manager cannot accept writes at the moment, for the given reason. Nothing was applied.
+    #[error("writes are currently unavailable: {0}")]
     Unavailable(String),
-    /// No answer in time: it may or may not be applied later. Proposing it again with the same request id is safe.
-    #[error("not committed in time; it may still be: repeat it with the same request id")]
+    /// The request timed out, and may or may not be applied later. It is safe to retry with the
+    /// same request id.
+    #[error("timed out waiting for the commit; the request may still be applied, so retry it with the same request id")]
     Timeout,
     /// The entry is too large.
-    #[error("the request takes {size} bytes and at most {limit} are possible: split it")]
+    #[error("the request is {size} bytes, which exceeds the limit of {limit}; split it into smaller requests")]
     TooLarge {
         /// Encoded size, in bytes.
         size: usize,
-        /// Largest size, in bytes.
+        /// The maximum size in bytes.
         limit: usize,
     },
 }
 
-/// Why a membership change did not happen.
+/// An error from a membership change.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
-    /// Another manager leads, or nobody does.
-    #[error("this manager is not the leader{}", .leader.map_or_else(String::new, |leader| format!(": {leader} is")))]
+    /// This manager is not the leader.
+    #[error("this manager is not the leader{}", .leader.map_or_else(String::new, |leader| format!("; the leader is {leader}")))]
     NotLeader {
-        /// Where the leader is, when that is known.
+        /// The leader's address, if known.
         leader: Option<SocketAddr>,
     },
-    /// Another change is under way: try again when it is done.
-    #[error("another change of the managers is under way")]
+    /// Another membership change is in progress. Retry once it has finished.
+    #[error("another raft membership change is in progress")]
     Busy,
-    /// It makes no sense: not a member, the last voter, and so on.
+    /// The change is invalid, for example because the manager is not a member or is the last voter.
     #[error("{0}")]
     Refused(String),
-    /// Not done in time; it may still be.
-    #[error("the change of the managers is not committed in time; it may still be")]
+    /// The change timed out, but may still be committed.
+    #[error("timed out waiting for the raft membership change; it may still be committed")]
     Timeout,
     /// Raft has stopped.
     #[error("raft has stopped: {0}")]

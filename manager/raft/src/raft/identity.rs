@@ -1,4 +1,6 @@
-//! Whose directory it is. Written before anything else, checked at every start: a Raft id that is used with another log can vote twice.
+//! Records which manager a Raft directory belongs to. The identity is written before anything else
+//! and checked at every start, because a Raft id that is used with a different log could vote
+//! twice.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -9,8 +11,8 @@ use super::config::RaftConfig;
 use super::error::StartError;
 
 const FILE: &str = "identity";
-/// The layout of the log, part of the identity: an earlier version does not see the segments of this one, would take the log for shorter
-/// than it is, and must refuse the directory.
+/// The log layout version, which is part of the identity. An earlier version does not recognize the
+/// current segment names and would see a shorter log, so it must refuse the directory.
 const LAYOUT: &str = ", log 2";
 
 /// A manager's identity in Raft.
@@ -18,20 +20,20 @@ const LAYOUT: &str = ", log 2";
 pub struct Identity(String);
 
 impl Identity {
-    /// The identity that a configuration means.
+    /// Returns the identity of the manager in `config`.
     #[must_use]
     pub fn of(config: &RaftConfig) -> Self {
         Self(format!("manager {} of cluster {}{LAYOUT}", config.raft_id, config.cluster_id))
     }
 
-    /// Checks that the directory is this identity's, or makes it so when it is new.
+    /// Checks that the directory belongs to this identity, and claims it if it is new.
     ///
     /// # Errors
-    /// `Identity` when it is another's; `Directory` when it cannot be read or written.
+    /// Returns `Identity` if it belongs to another manager, or `Directory` on an I/O error.
     pub fn check(&self, directory: &Path) -> Result<(), StartError> {
         match fs::read_to_string(directory.join(FILE)) {
             Ok(found) if found == self.0 => Ok(()),
-            // An earlier version's directory, which this one goes on with.
+            // Upgrade a directory that an earlier version wrote.
             Ok(found) if Some(found.as_str()) == self.0.strip_suffix(LAYOUT) => {
                 self.write(directory).map_err(StartError::directory(directory))
             }

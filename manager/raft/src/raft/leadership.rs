@@ -1,4 +1,4 @@
-//! Who leads, as this manager sees it.
+//! Tracks the current leader, as seen by this manager.
 
 use std::net::SocketAddr;
 
@@ -11,19 +11,20 @@ use crate::machine::Machine;
 use crate::platform::Platform;
 use crate::types::Types;
 
-/// Who leads.
+/// The current leader and term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Leadership {
-    /// The leader's Raft id and address; none while nobody is known to lead.
+    /// The leader's Raft id and address, or `None` if no leader is known.
     pub leader: Option<(u64, SocketAddr)>,
-    /// The term. It only grows; whoever leads in an older one is to be ignored.
+    /// The current term, which never decreases. A leader of an older term must be ignored.
     pub term: u64,
-    /// This manager leads, and has applied all that earlier leaders committed.
+    /// Whether this manager is the leader and has applied all entries that earlier leaders
+    /// committed.
     pub is_self_and_ready: bool,
 }
 
 impl Raft {
-    /// Who leads, and each change of it.
+    /// Returns a watch of the leadership.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.inner.leadership.clone()
@@ -40,7 +41,7 @@ pub(super) async fn follow(raft: openraft::Raft<Types, Machine>, sender: watch::
             (Leadership::of(&server, &data), server.state.is_leader() && !is_ready(&server, &data))
         };
         sender.send_if_modified(|known| std::mem::replace(known, now) != now);
-        // Each applied entry counts only while a new leader waits for its first one.
+        // Wake up for applied entries only while a new leader waits for its first entry.
         let changed = tokio::select! {
             changed = server.changed() => changed,
             changed = data.changed(), if waits => changed,
@@ -53,7 +54,7 @@ pub(super) async fn follow(raft: openraft::Raft<Types, Machine>, sender: watch::
 }
 
 impl Leadership {
-    /// What openraft's metrics say.
+    /// Derives the leadership from openraft's metrics.
     #[must_use]
     pub fn of<P: Platform>(server: &RaftServerMetrics<Types<P>>, data: &RaftDataMetrics<Types<P>>) -> Self {
         let leader = server.current_leader.and_then(|id| {
@@ -64,7 +65,8 @@ impl Leadership {
     }
 }
 
-/// A leader is ready when it has applied an entry of its own term: all before it is applied then, too.
+/// Returns whether this manager is the leader and has applied an entry of its own term, which
+/// implies that it has applied all earlier entries.
 fn is_ready<P: Platform>(server: &RaftServerMetrics<Types<P>>, data: &RaftDataMetrics<Types<P>>) -> bool {
     server.state.is_leader()
         && server.vote.committed

@@ -1,4 +1,5 @@
-//! Who belongs to the group. Changes are made by the leader, one at a time; whether one is wise (quorum!) is decided before, elsewhere.
+//! Reads and changes the Raft membership. The leader makes one change at a time. Callers must check
+//! beforehand that a change preserves the quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -14,29 +15,30 @@ use super::Raft;
 use super::error::MembershipError;
 use crate::types::Types;
 
-/// How long a change may take: two commits, and the new member may have to receive a snapshot first.
+/// The timeout of a membership change. A change needs two commits, and a new member may have to
+/// receive a snapshot first.
 const CHANGE: Duration = Duration::from_secs(30);
 
 /// A member of the group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Member {
-    /// Its Raft id.
+    /// The member's Raft id.
     pub id: u64,
-    /// Where it is reached; none when the address cannot be read.
+    /// The member's address, or `None` if it cannot be parsed.
     pub address: Option<SocketAddr>,
 }
 
 /// The members of the group.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Membership {
-    /// Those that vote, by id.
+    /// The voting members, ordered by id.
     pub voters: Vec<Member>,
-    /// Those that only follow, by id.
+    /// The non-voting members, ordered by id.
     pub learners: Vec<Member>,
 }
 
 impl Raft {
-    /// The members, as far as this manager knows.
+    /// Returns the latest membership known to this manager.
     #[must_use]
     pub fn membership(&self) -> Membership {
         let metrics = self.inner.raft.server_metrics();
@@ -48,7 +50,7 @@ impl Raft {
         Membership { voters: voting, learners: learning }
     }
 
-    /// Adds a member that follows without voting, and waits until it has caught up.
+    /// Adds a non-voting member and waits until it has caught up.
     ///
     /// # Errors
     /// See [`MembershipError`].
@@ -56,7 +58,7 @@ impl Raft {
         self.change(self.inner.raft.add_learner(id, BasicNode::new(address.to_string()), true)).await
     }
 
-    /// Gives a learner a vote.
+    /// Promotes a learner to a voter.
     ///
     /// # Errors
     /// See [`MembershipError`].
@@ -65,7 +67,7 @@ impl Raft {
         self.change(self.inner.raft.change_membership(change, true)).await
     }
 
-    /// Removes a member, voter or not. One that is not a member is removed already.
+    /// Removes a voter or learner. Succeeds if it is not a member.
     ///
     /// # Errors
     /// See [`MembershipError`].
@@ -81,7 +83,7 @@ impl Raft {
         self.change(self.inner.raft.change_membership(change, false)).await
     }
 
-    /// Tells the group that a member is reached at another address. It must be the same manager with the same directory.
+    /// Changes the address of a member. It must be the same manager, with the same Raft directory.
     ///
     /// # Errors
     /// See [`MembershipError`].
@@ -90,10 +92,11 @@ impl Raft {
         self.change(self.inner.raft.change_membership(change, true)).await
     }
 
-    /// Asks another voter to lead instead of this manager. Returns when it was asked; [`Raft::leadership`] tells when it does.
+    /// Starts a leadership transfer to another voter and returns without waiting. Watch
+    /// [`Raft::leadership`] for the result. Does nothing if this manager is not the leader.
     ///
     /// # Errors
-    /// `Stopped` only; a manager that does not lead does nothing.
+    /// Returns `Stopped` if Raft has stopped.
     pub async fn transfer_leader(&self, to: u64) -> Result<(), MembershipError> {
         self.inner.raft.trigger().transfer_leader(to).await.map_err(|fatal| MembershipError::Stopped(fatal.to_string()))
     }

@@ -1,7 +1,8 @@
-//! Proposing entries, and reading exactly.
+//! Proposals and linearizable reads.
 //!
-//! A proposal is tried again here while this manager leads or nobody is known to; that is safe, because an atomic entry with the same
-//! request id is applied once. When another manager leads, the caller is told where.
+//! A proposal is retried while this manager is the leader or no leader is known. This is safe,
+//! because an atomic entry is applied only once per request id. If another manager is the leader,
+//! the error contains its address.
 
 use std::time::Duration;
 
@@ -15,31 +16,31 @@ use super::Raft;
 use super::error::ProposeError;
 use crate::types::{Command, Types};
 
-/// Time between two tries, while there is no leader.
+/// The interval between attempts while there is no leader.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// A committed and applied entry. It is in every view that this manager shows from now on.
+/// A committed and applied entry. Every later view on this manager includes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Committed {
-    /// Its log index.
+    /// The entry's log index.
     pub index: Version,
-    /// What became of each change, in their order.
+    /// The result of each change, in order.
     pub outcomes: Vec<Result<(), Rejection>>,
 }
 
-/// What to do after a failed try.
+/// How to proceed after a failed attempt.
 enum Failed {
-    /// The leader may be here again soon.
+    /// Retry, because this manager may soon be the leader.
     Again,
-    /// There is no use in trying here.
+    /// Return the error, because retrying on this manager cannot succeed.
     GiveUp(ProposeError),
 }
 
 impl Raft {
-    /// Proposes an entry and waits until it is committed and applied here.
+    /// Proposes an entry and waits until it is committed and applied on this manager.
     ///
     /// # Errors
-    /// See [`ProposeError`]; each variant says whether the entry may have been applied.
+    /// See [`ProposeError`]. Each variant documents whether the entry may have been applied.
     pub async fn propose(&self, entry: &Entry) -> Result<Committed, ProposeError> {
         let command = Command::encode(entry).map_err(|error| ProposeError::Unavailable(error.to_string()))?;
         let (size, limit) = (command.size(), ENTRY_BYTES);
@@ -47,13 +48,13 @@ impl Raft {
             return Err(ProposeError::TooLarge { size, limit });
         }
         if *self.inner.log.full().borrow() {
-            return Err(ProposeError::Unavailable("the disk of this manager is full: free some space; writes go on by themselves".into()));
+            return Err(ProposeError::Unavailable("this manager's disk is full; free some space, and writes will resume automatically".into()));
         }
         let deadline = Instant::now() + self.inner.config.timing.propose;
         let mut tried = false;
         loop {
             match timeout_at(deadline, self.inner.raft.client_write(command.clone())).await {
-                Ok(Ok(written)) => return written.data.0.ok_or_else(|| ProposeError::Unavailable("raft gave no answer".into())),
+                Ok(Ok(written)) => return written.data.0.ok_or_else(|| ProposeError::Unavailable("raft returned no result".into())),
                 Ok(Err(error)) => self.after_write(error, deadline, &mut tried)?,
                 Err(_) => return Err(ProposeError::Timeout),
             }
@@ -61,11 +62,13 @@ impl Raft {
         }
     }
 
-    /// Waits until this manager, which must lead, has applied everything that was committed when it was called (Raft's `ReadIndex`): a
-    /// view taken afterwards is exact. Gives the log index.
+    /// Waits until this manager has applied every entry that was committed at the time of the call
+    /// (Raft's `ReadIndex`), and returns the log index. A view taken afterward is up to date. Only
+    /// the leader can do this.
     ///
     /// # Errors
-    /// `NotLeader` and `Timeout`; asking again is always safe.
+    /// Returns `NotLeader`, `Timeout`, or `Unavailable` if Raft has stopped. Retrying is always
+    /// safe.
     pub async fn barrier(&self) -> Result<Version, ProposeError> {
         let deadline = Instant::now() + self.inner.config.timing.propose;
         loop {
@@ -84,7 +87,8 @@ impl Raft {
         }
     }
 
-    /// Whether a failed write is tried again. `tried` remembers that an earlier try may have been committed.
+    /// Returns `Ok` if a failed write should be retried. `tried` records that an earlier attempt
+    /// may have been committed.
     fn after_write(
         &self,
         error: RaftError<Types, ClientWriteError<Types>>,
@@ -115,7 +119,7 @@ impl Raft {
             (Some(leader), Some(node)) if leader != self.inner.config.raft_id => {
                 Failed::GiveUp(ProposeError::NotLeader { leader: node.addr.parse().ok() })
             }
-            // Nobody leads, or this manager does and waits for its lease.
+            // There is no leader, or this manager is the leader and is waiting for its lease.
             _ => Failed::Again,
         }
     }

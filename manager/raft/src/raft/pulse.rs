@@ -1,6 +1,8 @@
-//! Keeps openraft's clock still while it has nothing to decide. It looks twenty times a second whether a heartbeat or an election is due.
+//! Pauses openraft's ticker while it is not needed. The ticker otherwise wakes up 20 times per
+//! second to check whether a heartbeat or an election is due.
 //!
-//! A leader's heartbeats are sent from here. A follower's clock runs again when its leader's lease has ended, which is before any election is due.
+//! On the leader, this module triggers the heartbeats instead. On a follower, it resumes the ticker
+//! when the leader lease expires, which is before any election is due.
 
 use std::time::Duration;
 
@@ -13,7 +15,7 @@ use crate::types::Types;
 
 type Raft = openraft::Raft<Types, Machine>;
 
-/// Until Raft stops.
+/// Controls the ticker until Raft stops.
 pub(super) async fn run(raft: Raft, timing: Timing) {
     let mut server = raft.server_metrics();
     loop {

@@ -1,8 +1,9 @@
-//! A group whose majority is gone for good is founded anew: the state that one manager has becomes the first snapshot of another group, of
-//! which it is the only member. What that state says is decided by who calls this.
+//! Recovers from a permanent loss of quorum. The state of one manager becomes the first snapshot of
+//! a new Raft group, in which that manager is the only member. The caller decides what the state
+//! contains.
 //!
-//! The new member has another Raft id. So managers of the old group that come back reach no member of theirs, and cannot lead it (failures
-//! A15).
+//! The new member gets a new Raft id. Managers of the old group that come back therefore do not
+//! reach any member of their group, and cannot become its leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -26,19 +27,20 @@ use crate::platform::Tokio;
 use crate::seal::Seals;
 use crate::types::{LogId, SnapshotMeta, StoredMembership, Vote};
 
-/// What a stopped manager has.
+/// The data recovered from a stopped manager.
 pub struct Remains {
-    /// The state with all entries of its log, also those of which it never heard that they are committed: somebody may have been told so.
+    /// The state with all log entries applied. This includes entries not known to be committed,
+    /// because a client may already have been told that they were.
     pub state: State,
-    /// The newest term that it knows.
+    /// The highest term that the manager has seen.
     pub term: u64,
 }
 
 impl Remains {
-    /// Reads a manager's directory. Blocks on the disk.
+    /// Reads a manager's Raft directory. Blocks on disk I/O.
     ///
     /// # Errors
-    /// When the manager runs, or its directory is damaged or does not open.
+    /// Fails if the manager is running, or if the directory is corrupt or cannot be decrypted.
     pub fn read(dir: &Path, seals: &Seals) -> Result<Self, StartError> {
         let disk = Directory::open(dir).map_err(StartError::directory(dir))?;
         let log = recover(&disk, seals)?.contents;
@@ -53,10 +55,11 @@ impl Remains {
     }
 }
 
-/// Writes the directory of the only member of a new group, which begins with `state` after `term`. Blocks on the disk.
+/// Writes the Raft directory of the only member of a new group, which starts from `state` in a term
+/// after `term`. Blocks on disk I/O.
 ///
 /// # Errors
-/// When the directory cannot be written.
+/// Fails if the directory cannot be written.
 pub fn refound(config: &RaftConfig, state: &State, term: u64) -> Result<(), StartError> {
     let directory = || StartError::directory(&config.dir);
     let disk = Arc::new(Directory::open(&config.dir).map_err(directory())?);
@@ -64,7 +67,7 @@ pub fn refound(config: &RaftConfig, state: &State, term: u64) -> Result<(), Star
     Snapshots::open(Arc::new(disk.without_lock()), config.seals.clone())
         .and_then(|snapshots| snapshots.build(&sole_member(config, state, term)?, state))
         .map_err(directory())?;
-    // The next election is for a term after all that the state has seen.
+    // Store a vote, so that the next election uses a term higher than any that the state has seen.
     let log = LogStore::open(disk, config.seals.clone())?;
     let voted = log.begin(Vote::new(term, config.raft_id));
     log.stop();
@@ -72,7 +75,7 @@ pub fn refound(config: &RaftConfig, state: &State, term: u64) -> Result<(), Star
     drop(log);
     let written = Remains::read(&config.dir, &config.seals)?;
     if written.term != term || written.state.index() != state.index() {
-        return Err(directory()(io::Error::other("what was written cannot be read back")));
+        return Err(directory()(io::Error::other("the data read back does not match the data written")));
     }
     Ok(())
 }

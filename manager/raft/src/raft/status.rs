@@ -1,4 +1,4 @@
-//! Figures for status commands and metrics.
+//! Raft statistics for status commands and metrics.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -8,10 +8,10 @@ use openraft::async_runtime::{Instant as _, WatchReceiver};
 
 use super::Raft;
 
-/// How far this manager's Raft is.
+/// The status of this manager's Raft instance.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Progress {
-    /// The term.
+    /// The current term.
     pub term: u64,
     /// Index of the last entry in the log.
     pub last: Option<u64>,
@@ -19,30 +19,33 @@ pub struct Progress {
     pub committed: Option<u64>,
     /// Index of the last applied entry.
     pub applied: Option<u64>,
-    /// Index that the newest snapshot covers.
+    /// The last index that the latest snapshot covers.
     pub snapshot: Option<u64>,
     /// Index up to which the log was purged.
     pub purged: Option<u64>,
-    /// On the leader: up to which index each member has the log; none while it has not answered.
+    /// On the leader, the highest index replicated to each member, or `None` if it has not
+    /// responded yet.
     pub members: BTreeMap<u64, Option<u64>>,
-    /// On the leader: how long ago each other member last answered; none when it has not.
+    /// On the leader, the time since each other member last responded, or `None` if it has not
+    /// responded yet.
     pub heard: BTreeMap<u64, Option<Duration>>,
-    /// Syncs of the log since the start.
+    /// The number of log syncs since startup.
     pub syncs: u64,
-    /// Bytes written to the log since the start.
+    /// The number of bytes written to the log since startup.
     pub written_bytes: u64,
-    /// About how many bytes the entries take that no snapshot has replaced.
+    /// The approximate size in bytes of the entries that have not been purged.
     pub log_bytes: usize,
-    /// How long the last write and sync of the log took.
+    /// The duration of the last log write and sync.
     pub last_sync: Duration,
-    /// Whether the disk is too full for proposals.
+    /// Whether the disk is too full to accept proposals.
     pub disk_full: bool,
-    /// Why Raft has stopped; none while it runs. Then only a restart of the manager helps.
+    /// The reason why Raft has stopped, or `None` while it is running. Only restarting the manager
+    /// recovers from a stop.
     pub stopped: Option<String>,
 }
 
 impl Raft {
-    /// How far this manager's Raft is.
+    /// Returns the status of this manager's Raft instance.
     #[must_use]
     pub fn progress(&self) -> Progress {
         let metrics = self.inner.raft.metrics();
@@ -67,13 +70,15 @@ impl Raft {
         }
     }
 
-    /// Waits until Raft has stopped and says why: the disk failed, or it was shut down. A manager then restarts and reads what is there.
+    /// Waits until Raft has stopped and returns the reason: a disk failure or a shutdown. After a
+    /// failure, the manager restarts and recovers from disk.
     pub async fn stopped(&self) -> String {
-        // It ends with Raft. The metrics say more, but change at every tick.
+        // The leadership channel closes when Raft stops. The metrics have more detail, but change
+        // on every tick.
         let mut leadership = self.leadership();
         while leadership.changed().await.is_ok() {}
         let metrics = self.inner.raft.metrics();
         let state = &metrics.borrow_watched().running_state;
-        state.as_ref().err().map_or_else(|| "raft has ended".to_owned(), ToString::to_string)
+        state.as_ref().err().map_or_else(|| "raft has stopped".to_owned(), ToString::to_string)
     }
 }

@@ -1,4 +1,5 @@
-//! What runs beside Raft: a snapshot when the log takes much room, and handing the lead on while this manager's disk is full.
+//! Background maintenance. Takes a snapshot when the log grows large, and transfers leadership
+//! while this manager's disk is full.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -16,20 +17,25 @@ use crate::machine::snapshots::Snapshots;
 use crate::platform::{Platform as _, Tokio};
 use crate::types::Types;
 
-/// Time between two looks.
+/// The interval between maintenance checks.
 const PERIOD: Duration = Duration::from_secs(1);
-/// Bytes of entries after which a snapshot is made, however few they are: all are in memory. Within these bounds, twice the last snapshot.
+/// The bounds of the log size that triggers a snapshot regardless of the entry count, because all
+/// entries are kept in memory. Within these bounds, the threshold is twice the size of the last
+/// snapshot.
 const LOG_BYTES: RangeInclusive<usize> = (4 << 20)..=(32 << 20);
-/// Looks between two tries of the same: the next manager's disk may be full as well, and a purge waits for followers.
+/// The number of checks before an action is repeated. The next leader's disk may be full as well,
+/// and a purge waits for followers.
 const PAUSE: u32 = 10;
-/// A manager that was heard so long ago is not asked to lead while others answer.
+/// A voter that has not responded for this long is not chosen as the next leader while other voters
+/// respond.
 const SILENCE: Duration = Duration::from_secs(2);
 
 impl Raft {
-    /// Makes a snapshot now and lets go of the entries that it covers. Raft does so by itself; an operator may want it before a backup.
+    /// Takes a snapshot now and purges the entries that it covers. Raft does this automatically,
+    /// but an operator may want it before a backup.
     ///
     /// # Errors
-    /// `Stopped` only.
+    /// Returns `Stopped` if Raft has stopped.
     pub async fn snapshot_and_purge(&self) -> Result<(), MembershipError> {
         let raft = &self.inner.raft;
         let stopped = |error: &dyn std::fmt::Display| MembershipError::Stopped(error.to_string());
@@ -44,21 +50,22 @@ impl Raft {
         raft.trigger().purge_log(upto).await.map_err(|fatal| stopped(&fatal))
     }
 
-    /// Has log and snapshot written anew with the newest of the manager's keys. When it returns, nothing on the disk needs an older one, and
-    /// nothing is open that was so before there was a key.
+    /// Rewrites the log and the snapshot with the manager's newest key. On return, no data on disk
+    /// is plaintext or needs an older key.
     ///
     /// # Errors
-    /// When the disk fails, or Raft has stopped.
+    /// Fails on a disk error, or if Raft has stopped.
     pub async fn renew_seals(&self) -> io::Result<()> {
         let snapshots = self.inner.snapshots.clone();
         Tokio::beside(move || snapshots.renew()).await?;
         self.inner.log.renew().await
     }
 
-    /// Asks another voter to lead instead of this manager; nothing when there is none, or this manager does not lead.
+    /// Transfers leadership to another voter. Does nothing if there is none, or if this manager is
+    /// not the leader.
     ///
     /// # Errors
-    /// `Stopped` only.
+    /// Returns `Stopped` if Raft has stopped.
     pub async fn hand_over(&self) -> Result<(), MembershipError> {
         match successor(&self.inner.raft, self.inner.config.raft_id) {
             Some(successor) => self.transfer_leader(successor).await,
@@ -67,7 +74,7 @@ impl Raft {
     }
 }
 
-/// Looks once a second until Raft stops.
+/// Runs a maintenance check every second until Raft stops.
 pub(super) async fn run(raft: openraft::Raft<Types, Machine>, log: LogStore, snapshots: Arc<Snapshots>, id: u64) {
     let full = log.full();
     let (mut snapshot, mut handing) = (Pause::default(), Pause::default());
@@ -78,7 +85,7 @@ pub(super) async fn run(raft: openraft::Raft<Types, Machine>, log: LogStore, sna
         let is_turn = handing.allows(successor.is_some());
         let successor = successor.filter(|_| is_turn);
         if let Some(successor) = successor {
-            tracing::warn!(successor, "the disk is full: another manager is asked to lead");
+            tracing::warn!(successor, "the disk is full; transferring leadership to another manager");
         }
         if act(&raft, large, successor).await.is_err() {
             return;
@@ -86,12 +93,12 @@ pub(super) async fn run(raft: openraft::Raft<Types, Machine>, log: LogStore, sna
     }
 }
 
-/// Looks that are left until one thing is tried again.
+/// The number of checks left before an action may be repeated.
 #[derive(Default)]
 struct Pause(u32);
 
 impl Pause {
-    /// One look. Whether what is wanted is tried now.
+    /// Counts one check, and returns whether a wanted action may run now.
     fn allows(&mut self, is_wanted: bool) -> bool {
         self.0 = self.0.saturating_sub(1);
         let is_tried = is_wanted && self.0 == 0;
@@ -120,7 +127,8 @@ async fn act(raft: &openraft::Raft<Types, Machine>, large: bool, successor: Opti
     Ok(())
 }
 
-/// The other voter that is to lead; none when this manager does not lead or is alone.
+/// Returns the voter to transfer leadership to, or `None` if this manager is not the leader or is
+/// the only voter.
 fn successor(raft: &openraft::Raft<Types, Machine>, id: u64) -> Option<u64> {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();
@@ -133,8 +141,8 @@ fn successor(raft: &openraft::Raft<Types, Machine>, id: u64) -> Option<u64> {
     best(others.map(|voter| (voter, heard(voter), matched(voter))))
 }
 
-/// Of those that answer, the one that has most of the log. One that is down may have as much: the group would be without a leader until it
-/// elects one by itself.
+/// Returns the responsive voter with the longest log. A voter that is down may have an equally long
+/// log, but choosing it would leave the group without a leader until the next election.
 fn best(others: impl IntoIterator<Item = (u64, Option<Duration>, Option<u64>)>) -> Option<u64> {
     let best = others.into_iter().max_by_key(|(_, heard, matched)| (heard.is_some_and(|ago| ago <= SILENCE), *matched));
     best.map(|(voter, ..)| voter)
@@ -148,7 +156,7 @@ mod tests {
     fn who_is_down_is_not_asked_to_lead_however_much_of_the_log_it_has() {
         let (now, long_ago) = (Some(Duration::from_millis(100)), Some(SILENCE * 2));
         assert_eq!(best([(2, now, Some(7)), (3, now, Some(9)), (4, long_ago, Some(9)), (5, None, None)]), Some(3));
-        assert_eq!(best([(2, long_ago, Some(7)), (4, None, Some(9))]), Some(4), "nobody answers, or this manager does not hear");
+        assert_eq!(best([(2, long_ago, Some(7)), (4, None, Some(9))]), Some(4), "no voter is responsive, so the longest log wins");
         assert_eq!(best([]), None);
     }
 }

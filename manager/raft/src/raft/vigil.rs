@@ -1,10 +1,14 @@
-//! Notices at once that the leader's process has died, without waiting for its lease to run out.
+//! Detects the death of the leader's process immediately, without waiting for its lease to expire.
 //!
-//! Each follower keeps a silent call open to the leader. The kernel closes it with the process; when connecting again fails too, the leader
-//! counts as gone for this manager. When a majority of the voters says the same, one stands for election, and those who agree do not hold
-//! the leader's lease against it. Where a majority knows of no leader at all, as after an election that two had begun, it is the same. A cut
-//! network closes nothing, so there the lease decides as ever. Nothing here can make two leaders: it only decides when an election begins;
-//! reads do not rely on leases.
+//! Each follower keeps an idle streaming call open to the leader. The kernel closes the connection
+//! when the process exits. If reconnecting also fails, the follower considers the leader dead. Once
+//! a majority of the voters agrees, one of them starts an election, and the voters that agreed
+//! ignore the old leader's lease. The same happens if a majority has no leader at all, for example
+//! after a split vote.
+//!
+//! A network partition closes no connections, so the lease applies as usual there. This module
+//! cannot cause two leaders: it only decides when an election starts, and reads do not rely on
+//! leases.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -24,37 +28,40 @@ use crate::network::client::Peers;
 use crate::network::wire::read;
 use crate::types::Types;
 
-/// Managers stand one after another, in the order of their ids, so that their votes do not split.
+/// The delay between candidates. Managers start elections one after another, in id order, to avoid
+/// split votes.
 const STEP: Duration = Duration::from_millis(30);
-/// How long one waits for another to notice the same.
+/// How long a manager that is asked about the leader waits to detect the failure itself.
 const NOTICE: Duration = Duration::from_millis(100);
-/// Time between two tries while nobody has been elected.
+/// The base interval between attempts while no leader is elected.
 const RETRY: Duration = Duration::from_millis(100);
-/// How often the longest pause between two tries doubles: up to 3.2 s, well above the others' own time-outs.
+/// How many times the maximum backoff doubles. It reaches 3.2 s, well above the election timeouts
+/// of the other managers.
 const DOUBLINGS: u32 = 5;
-/// Stands for "nobody leads" where a leader's id is asked about. No manager has it.
+/// The placeholder for "no leader" in a request about a leader's id. No manager has this id.
 const NOBODY: u64 = 0;
 
-/// What this manager knows of the leader's process.
+/// Tracks whether this manager considers the leader's process dead.
 pub struct Vigil {
     gone: watch::Sender<Option<u64>>,
     leadership: watch::Receiver<Leadership>,
 }
 
 impl Vigil {
-    /// Nothing is known yet.
+    /// Creates a watch that considers no leader dead.
     pub(crate) fn new(leadership: watch::Receiver<Leadership>) -> Self {
         Self { gone: watch::Sender::new(None), leadership }
     }
 
-    /// The leader that is gone, as far as this manager can tell.
+    /// Returns the id of the leader that this manager considers dead, if any.
     #[must_use]
     pub fn gone(&self) -> Option<u64> {
         *self.gone.borrow()
     }
 
-    /// Whether this manager has no reason to wait for `leader`: it is gone here, too, or nobody leads (two may have stood at once, and
-    /// the one that won stepped down for the other). Waits a moment to notice.
+    /// Returns whether this manager agrees not to wait for `leader`, because it also considers that
+    /// leader dead or has no leader. The latter happens if two managers ran at once and the winner
+    /// stepped down for the other. Waits briefly for either condition.
     pub(crate) async fn agrees(&self, leader: u64) -> bool {
         let (mut gone, mut leadership) = (self.gone.subscribe(), self.leadership.clone());
         tokio::select! {
@@ -65,7 +72,7 @@ impl Vigil {
     }
 }
 
-/// Keeps watch over each leader in turn until Raft stops.
+/// Watches each successive leader until Raft stops.
 pub(super) async fn keep(
     vigil: Arc<Vigil>,
     raft: openraft::Raft<Types, Machine>,
@@ -88,43 +95,46 @@ pub(super) async fn keep(
         let watching = async {
             if let Some((leader, address)) = known {
                 lost(&peers, leader, address).await;
-                tracing::warn!(leader, "the leader's process is gone");
+                tracing::warn!(leader, "the leader's process is down");
                 vigil.gone.send_replace(Some(leader));
             } else {
-                // An election may be under way, or the next message names the leader.
+                // An election may be in progress, or the next message may identify the leader.
                 sleep(RETRY * 2).await;
             }
             replace(&raft, &peers, &leadership, known).await;
         };
-        // While votes are given, nobody is known to lead: what this manager knows of the old leader stays until there is a new one.
+        // There is no leader during an election, so keep the verdict on the old leader until there
+        // is a new one.
         let other = following.wait_for(|seen| seen.leader.is_some() && (seen.leader != known || seen.term != now.term));
         tokio::select! {
             other = other => if other.is_err() { return },
-            // It came back before anybody was elected.
+            // The leader came back before another one was elected.
             () = watching => {}
         }
     }
 }
 
-/// Ends when the leader's process is gone.
+/// Waits until the leader's process is down.
 async fn lost(peers: &Peers, leader: u64, address: SocketAddr) {
     let (mut stub, label) = peers.stub(leader, address);
     let Ok(message) = label.message(&()) else { return std::future::pending().await };
     loop {
         match stub.follow(message.clone()).await {
             Ok(call) => {
-                // It says nothing; that it ended is the news.
+                // The stream carries no data. Only its end matters.
                 let mut silence = call.into_inner();
                 while let Ok(Some(_)) = silence.message().await {}
             }
             Err(status) if status.code() == Code::Unavailable => return,
-            // It answers, so it lives; it may not know yet whom we mean.
+            // The leader responded, so it is alive, although it may not recognize the recipient id
+            // yet.
             Err(_) => sleep(RETRY).await,
         }
     }
 }
 
-/// Stands for election when it is this manager's turn and a majority agrees; ends when the leader answers again.
+/// Starts an election whenever it is this manager's turn and a majority agrees. Returns when the
+/// old leader responds again.
 async fn replace(
     raft: &openraft::Raft<Types, Machine>,
     peers: &Peers,
@@ -139,7 +149,7 @@ async fn replace(
         let rank = others.clone().position(|id| *id == peers.id).and_then(|rank| u32::try_from(rank).ok());
         sleep(STEP * rank.unwrap_or(0)).await;
         let newest = leadership.borrow().term;
-        // A newer term means that somebody stands already.
+        // A newer term means that another manager is already a candidate.
         let turn = rank.is_some() && std::mem::replace(&mut term, newest) == newest;
         if turn && agreed(peers, leader, &voters).await && raft.trigger().elect(false).await.is_err() {
             return;
@@ -153,8 +163,10 @@ async fn replace(
     }
 }
 
-/// How long to wait after so many tries. Each election raises the term, which undoes the vote and the pre-vote of another: one that cannot
-/// win, because its log is shorter, must leave the other the time to. By chance (0 to 1), or two would go on in step.
+/// Returns the backoff after `tries` attempts. Every election raises the term, which invalidates
+/// the votes and pre-votes of other candidates. A candidate that cannot win because its log is
+/// shorter must therefore leave the others enough time. `chance` (0 to 1) adds jitter, so that two
+/// candidates do not stay in lockstep.
 fn pause(tries: u32, chance: f64) -> Duration {
     RETRY / 2 + (RETRY * 2_u32.pow(tries.min(DOUBLINGS))).mul_f64(chance)
 }
@@ -166,14 +178,14 @@ fn voters(raft: &openraft::Raft<Types, Machine>) -> BTreeMap<u64, SocketAddr> {
     membership.voter_ids().filter_map(|id| Some((id, membership.get_node(&id)?.addr.parse().ok()?))).collect()
 }
 
-/// Whether the leader can be called again.
+/// Returns whether the leader is reachable again.
 async fn answers(peers: &Peers, leader: u64, address: SocketAddr) -> bool {
     let (mut stub, label) = peers.stub(leader, address);
     let Ok(message) = label.message(&()) else { return false };
     stub.follow(message).await.is_ok()
 }
 
-/// Whether a majority of the voters, this one included, sees that the leader is gone.
+/// Returns whether a majority of the voters, including this one, considers the leader dead.
 async fn agreed(peers: &Peers, leader: u64, voters: &BTreeMap<u64, SocketAddr>) -> bool {
     let majority = voters.len() / 2 + 1;
     let others = voters.iter().filter(|(id, _)| **id != leader && **id != peers.id);
@@ -205,6 +217,6 @@ mod tests {
         let longest: Vec<Duration> = (0..10).map(|tries| pause(tries, 1.0)).collect();
         assert!(longest.is_sorted() && longest[0] < RETRY * 2);
         assert!(longest[9] > super::super::config::Timing::default().election_max * 3);
-        assert!((0..10).all(|tries| pause(tries, 0.0) == RETRY / 2), "and yet never in step with another");
+        assert!((0..10).all(|tries| pause(tries, 0.0) == RETRY / 2), "the minimum stays fixed, so the jitter range grows");
     }
 }

@@ -1,7 +1,8 @@
-//! A group of managers in one process, over real gRPC on loopback. Each has a runtime of its own, so that killing one stops it in the middle
-//! of whatever it does and closes its connections, as the kernel does for a killed process.
+//! A Raft group in one process, over real gRPC on loopback. Each manager has its own runtime, so
+//! that killing it interrupts its work and closes its connections, as the kernel does for a killed
+//! process.
 
-#![allow(dead_code, reason = "each program that includes this uses a part of it")]
+#![allow(dead_code, reason = "each binary that includes this file uses only part of it")]
 #![allow(clippy::expect_used, clippy::disallowed_methods, reason = "a test may panic and block")]
 
 use std::collections::BTreeMap;
@@ -23,7 +24,7 @@ use tokio::runtime::Runtime;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status};
 
-/// How long a test waits for something that must happen. Far longer than it takes.
+/// The timeout for something that must happen. It is far longer than needed.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(crate) const CLUSTER: ClusterId = ClusterId::from_bits(0xC1);
@@ -33,23 +34,23 @@ pub(crate) struct NoSeats;
 #[tonic::async_trait]
 impl Seats for NoSeats {
     async fn seat(&self, _: Request<SeatRequest>) -> Result<Response<SeatResponse>, Status> {
-        Err(Status::unimplemented("no seats in this test"))
+        Err(Status::unimplemented("this test does not support membership requests"))
     }
 }
 
-/// How often connections to each address were tried, by all managers of this process.
+/// The number of connection attempts to each address, by all managers in this process.
 static DIALS: Mutex<BTreeMap<SocketAddr, u64>> = Mutex::new(BTreeMap::new());
 
 fn dials() -> MutexGuard<'static, BTreeMap<SocketAddr, u64>> {
     DIALS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// How often a manager was connected to, or tried to be.
+/// Returns the number of connection attempts to a manager.
 pub(crate) fn dialled(address: SocketAddr) -> u64 {
     dials().get(&address).copied().unwrap_or(0)
 }
 
-/// Plain connections, counted.
+/// Opens unencrypted connections and counts them.
 struct CountedDial;
 
 impl Dial for CountedDial {
@@ -69,11 +70,12 @@ pub(crate) struct Manager {
     pub(crate) address: SocketAddr,
     pub(crate) dir: TempDir,
     timing: Timing,
-    /// None while it is killed.
+    /// `None` while the manager is killed.
     running: Option<(Runtime, Raft)>,
 }
 
-/// One key; none when what it costs is measured (`examples/commit.rs`).
+/// Returns a keyring with one key, or an empty one if `UNSEALED` is set to measure the cost of
+/// encryption (`examples/commit.rs`).
 fn seals() -> Seals {
     let seals = Seals::default();
     if std::env::var_os("UNSEALED").is_none() {
@@ -87,7 +89,7 @@ pub(crate) fn config(id: u64, address: SocketAddr, dir: &Path, timing: Timing) -
 }
 
 impl Manager {
-    /// A new manager; the first one makes the group.
+    /// Starts a new manager. The first one bootstraps the group.
     pub(crate) fn new(id: u64, first: bool, timing: Timing) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("an address");
@@ -96,21 +98,21 @@ impl Manager {
         manager
     }
 
-    /// Starts it again, at the same address with the same directory.
+    /// Restarts the manager with the same address and directory.
     pub(crate) fn restart(&mut self) {
-        assert!(self.running.is_none(), "it runs");
+        assert!(self.running.is_none(), "the manager is still running");
         let listener = (0..1000)
             .find_map(|_| {
-                // The killed one may hold the port for a moment.
+                // The killed manager may still hold the port briefly.
                 TcpListener::bind(self.address).map_err(|_| std::thread::sleep(Duration::from_millis(10))).ok()
             })
             .expect("the old port");
         self.run(listener, false);
     }
 
-    /// What is in its directory now; it must be killed.
+    /// Returns a copy of the manager's directory. The manager must have been killed.
     pub(crate) fn backup(&self) -> TempDir {
-        assert!(self.running.is_none(), "it runs");
+        assert!(self.running.is_none(), "the manager is still running");
         let copy = TempDir::new().expect("a directory");
         for entry in std::fs::read_dir(self.dir.path()).expect("its directory") {
             let entry = entry.expect("a file");
@@ -119,18 +121,19 @@ impl Manager {
         copy
     }
 
-    /// The same address with an empty directory and another id, as an operator would put it back after losing its disk.
+    /// Restarts the manager at the same address with an empty directory and a new id, as an
+    /// operator would after losing its disk.
     pub(crate) fn renew(&mut self, id: u64) {
         self.id = id;
         self.dir = TempDir::new().expect("a directory");
         self.restart();
     }
 
-    /// The same manager as the only one of a new group that has all that this one has.
+    /// Restarts the manager as the only member of a new group that has its state.
     pub(crate) fn refound(&mut self, id: u64) {
-        // The killed one's writer may still be closing the directory.
+        // The killed manager's log writer may still hold the directory lock.
         let read = || Remains::read(self.dir.path(), &seals()).map_err(|_| std::thread::sleep(Duration::from_millis(10))).ok();
-        let remains = (0..1000).find_map(|_| read()).expect("what it has");
+        let remains = (0..1000).find_map(|_| read()).expect("the recovered state");
         let dir = TempDir::new().expect("a directory");
         refound(&config(id, self.address, dir.path(), self.timing), &remains.state, remains.term).expect("a new log");
         (self.id, self.dir) = (id, dir);
@@ -144,7 +147,7 @@ impl Manager {
             let raft = start(config, first).await;
             listener.set_nonblocking(true).expect("a non-blocking listener");
             let listener = tokio::net::TcpListener::from_std(listener).expect("a tokio listener");
-            // Small answers must not wait for the acknowledgement of the ones before.
+            // Disable Nagle's algorithm, so that small responses are not delayed.
             let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener).map(|stream| {
                 let stream = stream?;
                 stream.set_nodelay(true).map(|()| stream)
@@ -157,23 +160,23 @@ impl Manager {
     }
 
     pub(crate) fn raft(&self) -> &Raft {
-        &self.running.as_ref().expect("it is killed").1
+        &self.running.as_ref().expect("the manager is running").1
     }
 
     pub(crate) fn is_running(&self) -> bool {
         self.running.is_some()
     }
 
-    /// Stops it in the middle of whatever it does.
+    /// Stops the manager abruptly.
     pub(crate) fn kill(&mut self) {
-        let (runtime, raft) = self.running.take().expect("it is killed");
+        let (runtime, raft) = self.running.take().expect("the manager is running");
         runtime.shutdown_background();
         drop(raft);
     }
 }
 
 async fn start(config: RaftConfig, first: bool) -> Raft {
-    // The killed one's writer may still be closing the directory.
+    // The killed manager's log writer may still hold the directory lock.
     for _ in 0..1000 {
         let started = if first { Raft::bootstrap(config.clone()).await } else { Raft::start(config.clone()).await };
         match started {
@@ -181,10 +184,10 @@ async fn start(config: RaftConfig, first: bool) -> Raft {
             Err(StartError::Directory { source, .. }) if source.kind() == std::io::ErrorKind::WouldBlock => {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
-            Err(error) => panic!("manager {} does not start: {error:?}", config.raft_id),
+            Err(error) => panic!("manager {} failed to start: {error:?}", config.raft_id),
         }
     }
-    panic!("manager {} never got its directory", config.raft_id)
+    panic!("manager {} could not lock its directory", config.raft_id)
 }
 
 /// Several managers.
@@ -193,15 +196,16 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    /// `size` voters with ids from 1 on.
+    /// Starts `size` voters with ids from 1.
     pub(crate) async fn new(size: u64) -> Self {
         Self::with(size, Timing::default()).await
     }
 
     pub(crate) async fn with(size: u64, timing: Timing) -> Self {
-        // `RUST_LOG=info` shows what a failing test did. Another test may have begun the log already.
+        // `RUST_LOG=info` shows what a failing test did. Another test may have installed the
+        // subscriber already.
         let _ = tracing_subscriber::fmt().with_env_filter(tracing_subscriber::EnvFilter::from_default_env()).with_test_writer().try_init();
-        // Runtimes are made and dropped beside the test's own one.
+        // Runtimes must be created and dropped outside the test's own runtime.
         let managers = tokio::task::spawn_blocking(move || (1..=size).map(|id| Manager::new(id, id == 1, timing)).collect());
         let group = Self { managers: managers.await.expect("managers") };
         group.leader().await;
@@ -211,14 +215,14 @@ impl Group {
         group
     }
 
-    /// Makes a manager a voter.
+    /// Adds a manager as a voter.
     pub(crate) async fn seat(&self, manager: &Manager) {
         let leader = self.leader().await;
         leader.raft().add_learner(manager.id, manager.address).await.expect("a learner");
         leader.raft().promote(manager.id).await.expect("a voter");
     }
 
-    /// The manager that leads and is ready; waits for one.
+    /// Waits for a ready leader and returns it.
     pub(crate) async fn leader(&self) -> &Manager {
         let waiting = async {
             loop {
@@ -232,7 +236,7 @@ impl Group {
         tokio::time::timeout(PATIENCE, waiting).await.expect("no leader")
     }
 
-    /// Proposes wherever the leader is, until it is committed.
+    /// Proposes an entry on the current leader, and retries until it is committed.
     pub(crate) async fn propose(&self, entry: &Entry) -> Committed {
         let trying = async {
             loop {
@@ -246,7 +250,7 @@ impl Group {
         tokio::time::timeout(PATIENCE, trying).await.expect("not committed")
     }
 
-    /// Waits until every manager has node `number`, which is made here.
+    /// Creates node `number` and waits until every manager has it.
     pub(crate) async fn settle(&self, number: u64) {
         self.propose(&node(number, 0)).await;
         for manager in &self.managers {
@@ -297,7 +301,7 @@ impl Drop for Group {
     }
 }
 
-/// Waits until a manager shows what `wanted` looks for.
+/// Waits until a manager's view satisfies `wanted`.
 pub(crate) async fn shows(raft: &Raft, what: &str, wanted: impl Fn(&cluster_state::View) -> bool) {
     let waiting = async {
         let (view, mut feed) = raft.subscribe();
@@ -307,14 +311,14 @@ pub(crate) async fn shows(raft: &Raft, what: &str, wanted: impl Fn(&cluster_stat
             view = raft.view();
         }
     };
-    tokio::time::timeout(PATIENCE, waiting).await.unwrap_or_else(|_| panic!("never showed {what}"));
+    tokio::time::timeout(PATIENCE, waiting).await.unwrap_or_else(|_| panic!("timed out waiting for {what}"));
 }
 
 pub(crate) fn node_id(number: u64) -> NodeId {
     NodeId::from_bits(u128::from(number))
 }
 
-/// An entry that makes node `number`, with a description of `padding` bytes.
+/// Returns an entry that creates node `number` with a description of `padding` bytes.
 pub(crate) fn node(number: u64, padding: usize) -> Entry {
     let description = NodeDescription { version: "x".repeat(padding), ..NodeDescription::default() };
     let node = Node {

@@ -1,4 +1,4 @@
-//! openraft's own suite: what every log store and state machine must do.
+//! Runs openraft's conformance suite against the log store and the state machine.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::machine::snapshots::Snapshots;
 use crate::seal::{Key, Seals};
 use crate::types::Types;
 
-/// The suite writes little: small segments make it cross their borders and start faster.
+/// The suite writes little data. Small segments make it cross segment boundaries and start faster.
 const SEGMENT: u64 = 16 << 10;
 
 struct OnDisk;

@@ -1,4 +1,5 @@
-//! A disk in memory that can be copied at any moment, cut, flipped, filled and made to fail.
+//! An in-memory disk that can be copied at any time, and that simulates torn writes, bit flips, a
+//! full disk and sync failures.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,18 +14,19 @@ type Bytes = Arc<Mutex<Vec<u8>>>;
 #[derive(Debug, Clone, Default)]
 pub(super) struct FaultyDisk {
     inner: Arc<Mutex<Inner>>,
-    /// Held while a moment is noted: the writer and the maker of the reserve must not note theirs out of order.
+    /// Held while a state is recorded, so that the writer and the preallocation thread record their
+    /// states in order.
     noting: Arc<Mutex<()>>,
 }
 
 #[derive(Debug)]
 struct Inner {
     files: BTreeMap<String, Bytes>,
-    /// Bytes that new files may still take.
+    /// The free space for new files, in bytes.
     room: u64,
     syncs_fail: bool,
     syncs: usize,
-    /// What was there after each change, when that is wanted.
+    /// The state of the disk after each change, if recording is enabled.
     moments: Option<Vec<FaultyDisk>>,
 }
 
@@ -47,22 +49,22 @@ impl FaultyDisk {
         self.inner().files.insert(name.to_owned(), Arc::new(Mutex::new(bytes)));
     }
 
-    /// The disk as it is now.
+    /// Returns a copy of the current disk.
     pub(super) fn copy(&self) -> Self {
         let copy = Self::default();
         self.contents().into_iter().for_each(|(name, bytes)| copy.put(&name, bytes));
         copy
     }
 
-    /// From now on every change is remembered.
+    /// Starts recording the state of the disk after every change.
     pub(super) fn remember(&self) {
         let now = self.copy();
         self.inner().moments = Some(vec![now]);
     }
 
-    /// The disk as it was before and after each change since then.
+    /// Returns the recorded states, starting with the state when recording began.
     pub(super) fn moments(&self) -> Vec<Self> {
-        self.inner().moments.take().expect("they were remembered")
+        self.inner().moments.take().expect("recording was started")
     }
 
     fn changed(&self) {
@@ -73,7 +75,7 @@ impl FaultyDisk {
         }
     }
 
-    /// Whether any file has these bytes in it.
+    /// Returns whether any file contains these bytes.
     pub(super) fn holds(&self, bytes: &[u8]) -> bool {
         self.contents().values().any(|file| file.windows(bytes.len()).any(|window| window == bytes))
     }
@@ -86,7 +88,7 @@ impl FaultyDisk {
         self.inner().files.keys().filter(|name| Label::read(name).is_some()).cloned().collect()
     }
 
-    /// Copies of this disk that have a first part, of each length, of what `next` wrote more.
+    /// Returns a copy of this disk for every prefix of the additional data in `next`.
     pub(super) fn cuts_towards(&self, next: &Self) -> Vec<Self> {
         let (old, new) = (self.contents(), next.contents());
         let mut cuts = Vec::new();
@@ -103,7 +105,7 @@ impl FaultyDisk {
         cuts
     }
 
-    /// File and offset of every frame, in order.
+    /// Returns the file and offset of every frame, in order.
     pub(super) fn frames(&self) -> Vec<(String, u64)> {
         let mut frames = Vec::new();
         let contents = self.contents();

@@ -1,8 +1,9 @@
-//! What a snapshot's file holds, as its readers see it: on the disk it is sealed when this manager has a key. Other managers get it open, over
-//! their own connection, and seal it themselves.
+//! Transparent encryption of snapshot files. The file on disk is encrypted if this manager has a
+//! key. Other managers receive the plaintext over their connection and encrypt it themselves.
 //!
-//! Layout of a sealed one: magic `CLSNAP02`, a random label, then pieces of [`PIECE`] bytes, each sealed for its place behind that label. So any
-//! part can be read alone, and none can be left out, moved or be another snapshot's.
+//! Layout of an encrypted file: magic `CLSNAP02`, a random label, then chunks of [`CHUNK_LEN`]
+//! bytes. Each chunk is authenticated with the label and its position. Any chunk can therefore be
+//! read on its own, and no chunk can be dropped, moved or taken from another snapshot.
 
 use std::io;
 use std::sync::Arc;
@@ -15,12 +16,12 @@ use crate::seal::{self, Key, OVERHEAD, Seals};
 const MAGIC: &[u8; 8] = b"CLSNAP02";
 const LABEL: usize = 16;
 const HEAD: usize = MAGIC.len() + LABEL;
-/// Bytes that are sealed at once.
+/// The plaintext size of one chunk.
 const PIECE: usize = 64 << 10;
-/// The same on the disk.
+/// The size of one chunk on disk.
 const SEALED: usize = PIECE + OVERHEAD;
 
-/// What a piece is sealed for.
+/// Returns the associated data that binds a chunk to its file and position.
 fn place(label: &[u8; LABEL], number: usize, is_last: bool) -> Vec<u8> {
     [&b"snapshot"[..], label, &(number as u64).to_le_bytes(), &[u8::from(is_last)]].concat()
 }
@@ -29,7 +30,7 @@ fn offset(number: usize) -> u64 {
     (HEAD + number * SEALED) as u64
 }
 
-/// An open file.
+/// An open snapshot file, decrypted on read.
 #[derive(Debug, Clone)]
 pub(super) struct Content {
     file: Arc<dyn DiskFile>,
@@ -37,7 +38,7 @@ pub(super) struct Content {
     seal: Option<Seal>,
 }
 
-/// How it is sealed.
+/// The encryption parameters of a file.
 #[derive(Debug, Clone)]
 struct Seal {
     seals: Seals,
@@ -46,7 +47,7 @@ struct Seal {
 }
 
 impl Content {
-    /// Reads what is needed to read the rest.
+    /// Reads the header of a file.
     pub(super) fn open(file: Arc<dyn DiskFile>, seals: &Seals) -> io::Result<Self> {
         let length = usize::try_from(file.length()?).map_err(|_| io::ErrorKind::FileTooLarge)?;
         let mut head = vec![0; length.min(HEAD + OVERHEAD)];
@@ -56,13 +57,13 @@ impl Content {
             seals.take_open().map_err(super::damaged)?;
             return Ok(Self { file, length, seal: None });
         };
-        let key = seal::number(first).ok_or_else(|| super::damaged("it is cut off"))?;
+        let key = seal::number(first).ok_or_else(|| super::damaged("it is truncated"))?;
         let (whole, rest) = ((length - HEAD) / SEALED, (length - HEAD) % SEALED);
         let length = whole * PIECE + rest.saturating_sub(OVERHEAD);
         Ok(Self { file, length, seal: Some(Seal { seals: seals.clone(), label: *label, key }) })
     }
 
-    /// The key that it is sealed with.
+    /// Returns the number of the key that the file is encrypted with, if any.
     pub(super) fn key(&self) -> Option<u32> {
         self.seal.as_ref().map(|seal| seal.key)
     }
@@ -71,7 +72,7 @@ impl Content {
         self.length as u64
     }
 
-    /// At most `size` bytes from `offset`; fewer at the end.
+    /// Reads up to `size` bytes at offset `from`. Returns fewer at the end of the file.
     pub(super) fn read(&self, from: u64, size: usize) -> io::Result<Vec<u8>> {
         let from = usize::try_from(from).unwrap_or(usize::MAX).min(self.length);
         let end = from.saturating_add(size).min(self.length);
@@ -97,14 +98,15 @@ impl Content {
     }
 }
 
-/// A file that is written from its start to its end.
+/// Writes a new snapshot file sequentially.
 pub struct Fresh {
     file: Box<dyn DiskFile>,
     seals: Seals,
     seal: Option<(Arc<Key>, [u8; LABEL])>,
-    /// Where the next bytes go in an open file; in a sealed one the number of its last piece …
+    /// The next write offset in a plaintext file, or the number of the last chunk in an encrypted
+    /// file.
     next: usize,
-    /// … which is kept here: it is sealed anew when more follows.
+    /// The plaintext of the last chunk, which is encrypted again when more data is appended.
     last: Vec<u8>,
 }
 
@@ -117,10 +119,10 @@ impl Fresh {
         Ok(Self { file, seals: seals.clone(), seal, next: 0, last: Vec::new() })
     }
 
-    /// Writes on.
+    /// Appends data to the file.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Returns any I/O error.
     pub fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         let Some((key, label)) = &self.seal else {
             self.file.write_at(self.next as u64, bytes)?;
@@ -128,7 +130,7 @@ impl Fresh {
             return Ok(());
         };
         self.last.extend_from_slice(bytes);
-        // All but the last one in one go: a state may have many.
+        // Split off all chunks except the last at once, because a large state has many.
         let rest = self.last.split_off(self.last.len().saturating_sub(1) / PIECE * PIECE);
         for piece in std::mem::replace(&mut self.last, rest).chunks(PIECE) {
             self.file.write_at(offset(self.next), &key.seal(&place(label, self.next, false), piece))?;
@@ -137,7 +139,7 @@ impl Fresh {
         self.file.write_at(offset(self.next), &key.seal(&place(label, self.next, true), &self.last))
     }
 
-    /// Makes it durable.
+    /// Syncs the file and opens it for reading.
     pub(super) fn finish(self) -> io::Result<Content> {
         if !bug!(SnapshotNotSynced) {
             self.file.sync()?;
@@ -196,6 +198,6 @@ mod tests {
         let whole = std::fs::read(dir.path().join("f")).unwrap();
         std::fs::write(dir.path().join("f"), &whole[..HEAD + SEALED]).unwrap();
         let cut = Content::open(Directory::open(dir.path()).map(|disk| disk.open("f").unwrap().into()).unwrap(), &key()).unwrap();
-        assert!(cut.read(0, usize::MAX).unwrap_err().to_string().contains("seal is broken"));
+        assert!(cut.read(0, usize::MAX).unwrap_err().to_string().contains("failed authentication"));
     }
 }
