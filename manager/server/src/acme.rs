@@ -1,6 +1,8 @@
-//! Gets and renews the certificates of routes, on the leader. What is due and whom to ask is for `decide::certificates`.
+//! Obtains and renews the certificates of routes over ACME. This runs on the leader.
+//! `decide::certificates` decides what is due and which issuer to use.
 //!
-//! Each step of an order is in the log before the next one is taken, so the next leader goes on with the same order.
+//! Each step of an order is committed to the log before the next one starts, so that a new leader
+//! can continue the same order.
 
 mod authority;
 pub(crate) mod bundle;
@@ -24,28 +26,30 @@ pub(crate) use self::authority::reach;
 use crate::core::Core;
 use crate::request::Key;
 
-/// Names that are worked on at the same time.
+/// The maximum number of certificates that are processed concurrently.
 const AT_ONCE: usize = 8;
-/// The wall's clock may be set while the leader sleeps.
+/// The maximum time between scans, because the wall clock may be changed while the leader sleeps.
 const LONGEST_SLEEP: Duration = Duration::from_secs(600);
-/// Between two looks at all routes, and after the log has refused.
+/// The minimum time between scans of all routes. The delay after a failed write to the log is a
+/// multiple of it.
 const BREATH: Duration = Duration::from_millis(250);
-/// For one try as a whole.
+/// The overall timeout of one attempt to obtain a certificate.
 const PATIENCE: Duration = Duration::from_secs(900);
 
-/// How a try came to nothing, with words for people.
+/// The kind of failure of an attempt, and a message for users.
 struct Failed(Fault, String);
 
-/// The work on one name.
+/// The work on the certificate for one domain name.
 struct Case<'a> {
     core: &'a Core,
     name: String,
-    /// Its object as this case saw or wrote it last. Whoever changes it meanwhile ends the case.
+    /// The certificate object as this job last read or wrote it. A concurrent change to it aborts
+    /// the job.
     known: Option<Arc<Named>>,
     certificate: Certificate,
 }
 
-/// Does what is due, until it is dropped.
+/// Performs certificate actions as they become due, until the future is dropped.
 pub(crate) async fn run(core: &Core) {
     let (mut cases, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
     loop {
@@ -65,7 +69,7 @@ pub(crate) async fn run(core: &Core) {
             Some(name) = cases.next() => drop(busy.remove(&name)),
             _ = tokio::time::timeout(sleep, news) => {}
         }
-        // With thousands of names an agenda is too dear to be made after each case.
+        // With thousands of names, a scan is too expensive to repeat after every job.
         let mut breath = std::pin::pin!(tokio::time::sleep(BREATH));
         loop {
             tokio::select! {
@@ -82,7 +86,7 @@ fn matters(event: &Event) -> bool {
 }
 
 impl Case<'_> {
-    /// Gives its name back at its end.
+    /// Performs the action, and returns the job's domain name.
     async fn attend(mut self, chore: Chore) -> String {
         let written = match chore {
             Chore::Order => self.try_once().await,
@@ -90,7 +94,7 @@ impl Case<'_> {
             Chore::Forget => self.forget().await,
         };
         if let Err(error) = written {
-            tracing::warn!(name = self.name, %error, "what became of a certificate is not in the log");
+            tracing::warn!(name = self.name, %error, "failed to store the result of a certificate action");
             tokio::time::sleep(20 * BREATH).await;
         }
         self.name
@@ -99,13 +103,13 @@ impl Case<'_> {
     async fn try_once(&mut self) -> Result<(), ApiError> {
         let issuer = certificates::issuer(&self.core.raft.view(), &self.certificate, self.core.clock.wall());
         let tried = tokio::time::timeout(PATIENCE, self.obtain(&issuer)).await;
-        match tried.unwrap_or_else(|_| Err(Failed::passing("the authority does not come to an end"))) {
+        match tried.unwrap_or_else(|_| Err(Failed::passing("timed out waiting for the ACME server to complete the order"))) {
             Ok(issued) => {
-                tracing::info!(name = self.name, issuer = issuer.directory, "a certificate has come");
+                tracing::info!(name = self.name, issuer = issuer.directory, "obtained a certificate");
                 self.certificate = Certificate { issued: Some(issued), order: None, setback: None, proof: self.certificate.proof };
             }
             Err(Failed(fault, why)) => {
-                tracing::warn!(name = self.name, issuer = issuer.directory, why, "no certificate");
+                tracing::warn!(name = self.name, issuer = issuer.directory, why, "failed to obtain a certificate");
                 if why == authority::FORGOTTEN {
                     authority::forget(self.core, &issuer).await?;
                 }
@@ -127,7 +131,7 @@ impl Case<'_> {
         self.core.propose(Key::random(), remove.collect()).await.map(drop)
     }
 
-    /// Writes what it has come to, and gives the version of that.
+    /// Stores the certificate's current state and returns its new version.
     async fn save(&mut self) -> Result<Version, ApiError> {
         let content = Content::Certificate(self.certificate.clone().into());
         let named = self.core.keep(Key::random(), self.known.as_deref(), &self.name, author(), content).await?;

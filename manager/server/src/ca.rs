@@ -1,7 +1,8 @@
-//! The certificate authority of the cluster: its root, the nodes' certificates, and who gets one.
+//! The cluster CA: the root certificate, node certificates, and the admission of nodes.
 //!
-//! The root is made once, by `init`, and lives in the replicated state. What a certificate says is decided here alone: of a request only
-//! its public key is used. Before one is made, `probe` finds out whether the node's network is fit for the cluster.
+//! The root is created once, by `init`, and is stored in the replicated state. The CA alone
+//! determines the content of a certificate; only the public key is taken from a signing request.
+//! Before a node joins, `probe` checks that its network can carry the overlay.
 
 mod certificate;
 mod probe;
@@ -16,16 +17,16 @@ pub(crate) use service::CaService;
 pub use service::certify_own;
 pub use token::{TokenRefused, join_secret, join_token};
 
-/// Why no certificate was made.
+/// An error from issuing a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum CaError {
-    /// The request cannot be read, or its signature is not by its own key.
-    #[error("the certificate request is not valid: {0}")]
+    /// The signing request cannot be parsed, or is not signed with its own key.
+    #[error("invalid certificate signing request: {0}")]
     Request(String),
-    /// Its key is of a kind that is not taken.
-    #[error("the certificate request has a key that is not ECDSA P-256; make it with a P-256 key")]
+    /// The key type is not supported.
+    #[error("the certificate signing request must use an ECDSA P-256 key")]
     KeyKind,
-    /// The root of the replicated state cannot be used.
+    /// The root in the replicated state cannot be used.
     #[error("the cluster's root certificate or key cannot be used: {0}")]
     Root(String),
 }

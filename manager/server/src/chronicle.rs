@@ -1,7 +1,8 @@
-//! The chronicle: the news of the recent past, kept in memory by every manager, leader or not, in the order of the log. So any of them can go on
-//! where another one stopped.
+//! The history of recent events, in log order. Every manager keeps it in memory, so a client can
+//! resume on any manager.
 //!
-//! A reader holds a place in it and nothing else: however slow he is, he costs no memory, and when what he has not read yet is gone he is told.
+//! A reader holds only a cursor, so a slow reader uses no extra memory. A reader is notified if
+//! events were evicted before it read them.
 
 mod past;
 
@@ -13,27 +14,27 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 pub(crate) use past::{Chapter, Item, Past, Place};
 
-/// Readers that may wait until the chronicle has caught up.
+/// The capacity of the queue of readers that wait for the history to catch up.
 const ASKING: usize = 64;
 
-/// The news that a manager has.
+/// A manager's event history.
 pub(crate) struct Chronicle {
     past: Mutex<Past>,
     grown: watch::Sender<()>,
     ask: mpsc::Sender<oneshot::Sender<()>>,
 }
 
-/// Who asks to be told when all that was applied before is written down.
+/// Requests to be notified once all entries applied so far are recorded.
 pub(crate) type Asking = mpsc::Receiver<oneshot::Sender<()>>;
 
 impl Chronicle {
-    /// An empty one, for [`Chronicle::write`].
+    /// Creates an empty history, and the receiver to pass to [`EventHistory::run`].
     pub(crate) fn new() -> (Arc<Self>, Asking) {
         let (ask, asking) = mpsc::channel(ASKING);
         (Arc::new(Self { past: Mutex::default(), grown: watch::Sender::new(()), ask }), asking)
     }
 
-    /// Writes down what the manager applies until it is dropped, or the manager has shut down.
+    /// Records the events of applied entries until the future is dropped or the manager shuts down.
     pub(crate) async fn write(&self, raft: &Raft, mut asking: Asking) {
         let (view, mut feed) = raft.subscribe_from_start();
         *self.past() = Past::begin(&view);
@@ -48,7 +49,7 @@ impl Chronicle {
                     while let Some(Some(message)) = feed.next().now_or_never() {
                         self.take(raft, message);
                     }
-                    // He may have gone away.
+                    // The requester may have gone away.
                     let _ = asks.send(());
                 }
             }
@@ -63,21 +64,21 @@ impl Chronicle {
         self.grown.send_replace(());
     }
 
-    /// Ends when all that this manager has applied by now is written down.
+    /// Waits until all entries that this manager has applied so far are recorded.
     pub(crate) async fn caught_up(&self) {
         let (asks, answer) = oneshot::channel();
-        // Both fail only when the manager shuts down.
+        // Both operations fail only during shutdown.
         if self.ask.send(asks).await.is_ok() {
             let _ = answer.await;
         }
     }
 
-    /// Hears of every growth from now on.
+    /// Returns a watch that fires whenever the history changes.
     pub(crate) fn growth(&self) -> watch::Receiver<()> {
         self.grown.subscribe()
     }
 
-    /// What is written.
+    /// Locks and returns the event buffer.
     pub(crate) fn past(&self) -> MutexGuard<'_, Past> {
         self.past.lock().unwrap_or_else(PoisonError::into_inner)
     }

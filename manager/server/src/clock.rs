@@ -1,24 +1,26 @@
-//! The managers' clock, as a trait: tests and simulations bring their own.
+//! The managers' clock. It is a trait, so that tests and simulations can supply their own.
 //!
-//! Deciders count on time that only moves forward at the rate of real time. The wall clock does not: an operator or NTP may set it back or
-//! forward by hours (failures C9). So [`SystemClock::now`] runs on the monotonic clock and only slews towards the wall clock.
+//! The decision logic needs time that only moves forward, at the rate of real time. The wall clock
+//! does not guarantee that, because an operator or NTP may step it by hours. [`SystemClock::now`]
+//! therefore runs on the monotonic clock and only slews toward the wall clock.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cluster_types::{Moment, Steady, Timestamp};
 
-/// Where the shell takes the time from.
+/// The manager's source of time.
 pub trait Clock: Send + Sync + 'static {
-    /// Time for stamps and decisions: never goes back, never jumps.
+    /// Returns the time for timestamps and decisions. It never goes backward and never jumps.
     fn now(&self) -> Timestamp;
-    /// Goes on from a time that another manager has stamped, when that is later: time of the cluster does not go back with a change of leader.
+    /// Advances the clock to another manager's timestamp if that is later, so that cluster time
+    /// does not go backward when the leader changes.
     fn reach(&self, at: Timestamp);
-    /// The wall clock, for certificates.
+    /// Returns the wall-clock time, which is used for certificates.
     fn wall(&self) -> Timestamp;
 }
 
-/// The machine's clock.
+/// A [`Clock`] based on the host's clocks.
 #[derive(Debug)]
 pub struct SystemClock {
     begun: Instant,
@@ -32,7 +34,8 @@ impl Default for SystemClock {
 }
 
 impl SystemClock {
-    /// The clock, and what the machine's say. Read under the lock, so that readings are in order.
+    /// Locks the clock state and samples the host's clocks. Sampling under the lock keeps the
+    /// readings in order.
     fn at_present(&self) -> (MutexGuard<'_, Steady>, Moment) {
         let steady = self.steady.lock().unwrap_or_else(PoisonError::into_inner);
         (steady, Moment { running: self.begun.elapsed(), wall: wall() })

@@ -1,4 +1,4 @@
-//! How a manager runs: what the daemon that starts it chooses, or brings along because it is the node's business.
+//! The settings of a manager, and the node-level services that the daemon provides to it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,22 +7,22 @@ use crate::clock::{Clock, SystemClock};
 use crate::prober::Prober;
 use crate::tags::Tags;
 
-/// How long a node's certificate holds unless configured: 90 days, as swarm's.
+/// The default validity period of node certificates: 90 days, as in Swarm.
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(90 * 86_400);
 
-/// How a manager runs.
+/// The configuration of a manager.
 #[derive(Clone)]
 pub struct ManagerConfig {
-    /// How long the certificates that it issues hold.
+    /// The validity period of the certificates that the manager issues.
     pub certificate_lifetime: Duration,
-    /// Where it takes the time from.
+    /// The source of time.
     pub clock: Arc<dyn Clock>,
-    /// How long agents may need to find it when it is the first to lead since its start. A cluster that was off, or had lost its managers, is
-    /// looked for by agents that ask ever less often.
+    /// How long agents may need to reconnect if this manager is the first leader since it started.
+    /// Agents back off while the cluster is down or has no managers.
     pub search: Duration,
-    /// What probes the overlay for nodes that join; without one they join unprobed.
+    /// Probes the overlay network for joining nodes. If `None`, nodes join without a probe.
     pub prober: Option<Arc<dyn Prober>>,
-    /// What says which content an image's tag means; without it, services are pinned to none.
+    /// Resolves image tags to digests. If `None`, service images are not pinned.
     pub tags: Option<Arc<dyn Tags>>,
 }
 

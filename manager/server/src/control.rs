@@ -1,7 +1,9 @@
-//! The control API: what users ask of the cluster. Served where the leader is; `forward` brings requests here.
+//! The control API, which serves user requests. It runs on the leader, and `forward` routes
+//! requests there.
 //!
-//! Each method turns a message into domain types, resolves references, validates, proposes, and answers from a view that includes what it
-//! did. It decides nothing: that is `cluster-decide`. One file for each noun.
+//! Each method converts its message to domain types, resolves references, validates, proposes, and
+//! responds from a view that includes its own changes. Decisions are left to `cluster-decide`.
+//! There is one submodule per resource.
 
 mod backup;
 mod by;
@@ -59,7 +61,7 @@ pub(crate) struct ControlService {
     pub(crate) moves: Arc<Moves>,
 }
 
-/// An answer, marked when it may be old.
+/// Builds a response, and marks it if it may be stale.
 fn answer<T>((message, freshness): (T, Freshness)) -> Response<T> {
     let mut response = Response::new(message);
     match freshness {
@@ -69,8 +71,8 @@ fn answer<T>((message, freshness): (T, Freshness)) -> Response<T> {
     response
 }
 
-/// Methods that all look alike: `$method` reads or writes through `$function`. Each write leaves a line in the log, with who asked:
-/// after a mishap, that is the first question.
+/// `read!` and `write!` implement a gRPC method by calling `$function`. Every write is recorded in
+/// the audit log together with its caller.
 macro_rules! read {
     ($self:ident, $function:path, $request:ident) => {
         Ok(answer($function(&$self.core, $request.into_inner()).await.map_err(Status::from)?))
@@ -81,7 +83,7 @@ macro_rules! write {
         audited!($self, $request, $method, key, _by, $function(&$self.core, key, $request.into_inner()))
     };
 }
-/// The same for those to whom it matters who asks.
+/// Like `write!`, but also passes the caller to `$function`.
 macro_rules! write_by {
     ($self:ident, $function:path, $request:ident, $method:literal) => {
         audited!($self, $request, $method, key, by, $function(&$self.core, key, &by, $request.into_inner()))
@@ -329,13 +331,13 @@ impl Control for ControlService {
 }
 
 impl ControlService {
-    /// What a leader does for volumes beside its decisions, until it is dropped.
+    /// Cleans up after volume moves until the future is dropped. Runs on the leader.
     pub(crate) async fn tidy_volumes(&self) {
         moving::tidy(self).await;
     }
 }
 
-/// What a request must name, or the error that says so.
+/// Returns the value of a required field, or an error if it is missing.
 pub(crate) fn needed<T>(field: &str, value: Option<T>) -> Result<T, ApiError> {
     value.ok_or_else(|| cluster_api::FieldError::new(field, "is missing").into())
 }

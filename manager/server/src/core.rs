@@ -1,5 +1,6 @@
-//! What all parts of a manager share: Raft, the clock, the credentials, the open sessions; and the few things that all of them do with it:
-//! read, propose, say who leads.
+//! The state that all parts of a manager share: Raft, the clock, the credentials and the open
+//! sessions. It also has the operations that they all need: reading the state, proposing changes
+//! and finding the leader.
 
 mod leading;
 mod managers;
@@ -31,18 +32,18 @@ use crate::reports::Reports;
 use crate::sessions::Sessions;
 use crate::tags::Tags;
 
-/// How long a majority may take to confirm that this manager still leads.
+/// How long a quorum may take to confirm that this manager is still the leader.
 const BARRIER: Duration = Duration::from_millis(800);
-/// Channels to other managers that are kept.
+/// The maximum number of cached channels to other managers.
 const CHANNELS: usize = 64;
 
-/// One manager, as its parts see it.
+/// The shared state of one manager.
 pub(crate) struct Core {
     pub(crate) node: NodeId,
     pub(crate) raft: Raft,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) credentials: Credentials,
-    /// How long a new certificate holds.
+    /// The validity period of new certificates.
     pub(crate) certificate_lifetime: Duration,
     /// See [`ManagerConfig`].
     pub(crate) search: Duration,
@@ -51,27 +52,30 @@ pub(crate) struct Core {
     ahead: Mutex<Ahead>,
     pub(crate) reports: Reports,
     pub(crate) questions: Questions,
-    /// One stack at a time is planned and deployed.
+    /// Serializes the planning and deployment of stacks.
     pub(crate) deploys: tokio::sync::Mutex<()>,
-    /// One account at a time is made at an authority: all names want one at once.
+    /// Serializes the creation of ACME accounts, because all certificate jobs need the account at
+    /// the same time.
     pub(crate) enrolments: tokio::sync::Mutex<()>,
-    /// Registries outside are asked for one manifest at a time, of those whose digests begin the same: all hosts want one at once, and only the first is to ask.
+    /// Serializes manifest requests to external registries, sharded by the first hex digit of the
+    /// digest. All nodes need the same manifest at once, and only the first request should fetch
+    /// it.
     pub(crate) adoptions: [tokio::sync::Mutex<()>; 16],
-    /// Without it, tags stay as they are.
+    /// Resolves image tags. If `None`, tags are not pinned.
     pub(crate) tags: Option<Arc<dyn Tags>>,
-    /// Whether a later recovery of the cluster rules elsewhere.
+    /// Whether a later recovery of the cluster has superseded this manager's group.
     successor: succession::Successor,
     leading: leading::Leading,
     vain: vain::Vain,
     channels: Mutex<BTreeMap<SocketAddr, Channel>>,
 }
 
-/// Whether an answer is sure to be current.
+/// Whether a read is guaranteed to be up to date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Freshness {
-    /// A majority confirmed it.
+    /// A quorum confirmed the read.
     Current,
-    /// It is what this manager knows.
+    /// The read is from this manager's local state and may be out of date.
     Stale,
 }
 
@@ -100,12 +104,13 @@ impl Core {
         }
     }
 
-    /// The images that nodes fetch ahead, by the newest event that was routed. Nobody waits while they hold it.
+    /// Locks the set of images for nodes to prefetch, as of the last routed event. The guard must
+    /// not be held across an await.
     pub(crate) fn ahead(&self) -> MutexGuard<'_, Ahead> {
         self.ahead.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The state as a majority knows it; without one, as this manager knows it.
+    /// Reads the state with a quorum if possible, and falls back to the local state.
     pub(crate) async fn read(&self) -> (Arc<View>, Freshness) {
         let freshness = match self.term() {
             Some(_) => self.read_current().await.map_or(Freshness::Stale, |_| Freshness::Current),
@@ -114,7 +119,7 @@ impl Core {
         (self.raft.view(), freshness)
     }
 
-    /// The state as a majority knows it, for requests that will change it.
+    /// Reads the state with a quorum, for requests that will change it.
     pub(crate) async fn read_current(&self) -> Result<Arc<View>, ApiError> {
         let refused = match tokio::time::timeout(self.patience(BARRIER), self.raft.barrier()).await {
             Ok(Ok(_)) => {
@@ -128,7 +133,7 @@ impl Core {
         Err(refused)
     }
 
-    /// A channel to another manager; the same one for each address.
+    /// Returns the cached channel to another manager, creating it if necessary.
     pub(crate) fn channel(&self, address: SocketAddr) -> Result<Channel, ApiError> {
         let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(channel) = channels.get(&address) {
@@ -142,11 +147,13 @@ impl Core {
         Ok(channel)
     }
 
-    /// What the state says of a node that shows its certificate, or for which another manager speaks. The leader knows all
-    /// nodes. Another manager may be behind: it can tell from the certificate, since nobody gets one who is not a node (failures D2, D12).
+    /// Returns the status of a node that presents its certificate, or on whose behalf another
+    /// manager forwards a request. The leader knows all nodes. A follower may be behind, and
+    /// detects that from the state version in the certificate, because certificates are only issued
+    /// to existing nodes.
     ///
-    /// A certificate that has ended must also be the last one that the node has used. That holds however long the cluster was off, and makes old
-    /// copies of a key worthless (failures C11).
+    /// An expired certificate is accepted only if it is the last one that the node used. This works
+    /// however long the cluster was down, and makes old copies of a key useless.
     pub(crate) fn standing(&self, node: NodeId, shown: Option<&Identity>) -> Standing {
         let view = self.raft.view();
         let known = view.node(node);
@@ -162,7 +169,7 @@ impl Core {
     }
 }
 
-/// The cluster object, which every manager of a cluster has once it heard of the first entry.
+/// Returns the cluster object. Every manager has it once it has applied the first entry.
 pub(crate) fn in_cluster(view: &View) -> Result<&Arc<Cluster>, ApiError> {
     view.cluster().ok_or_else(|| ApiError::unavailable("this manager has not yet received the cluster's state; try again in a moment"))
 }

@@ -1,15 +1,16 @@
-//! What a machine says of itself, as it joins and whenever its agent comes: read within limits, for all of it goes into the log.
+//! Validates the description that a node sends when it joins and whenever its agent connects. Its
+//! size is limited, because all of it goes into the log.
 
 use cluster_api::{FieldError, pb};
 use cluster_types::NodeDescription;
 use prost::Message as _;
 
-/// Longest text, in bytes.
+/// The maximum length of a text field in bytes.
 pub(crate) const TEXT_BYTES: usize = 255;
-/// All of it, in bytes: most are names of generic resources.
+/// The maximum size of the whole description. Most of it is the names of generic resources.
 const DESCRIPTION_BYTES: usize = 64 << 10;
 
-/// The description, unless something in it is too long.
+/// Converts a description, and fails if any part of it is too long.
 pub(crate) fn read(description: pb::NodeDescription) -> Result<NodeDescription, FieldError> {
     let size = description.encoded_len();
     let description = NodeDescription::try_from(description)?;
@@ -20,10 +21,10 @@ pub(crate) fn read(description: pb::NodeDescription) -> Result<NodeDescription, 
         ("version", &description.version),
     ];
     if let Some((field, text)) = texts.into_iter().find(|(_, text)| text.len() > TEXT_BYTES) {
-        return Err(FieldError::new(field, format!("is {} bytes long: at most {TEXT_BYTES} are taken", text.len())));
+        return Err(FieldError::new(field, format!("is {} bytes long, but the limit is {TEXT_BYTES}", text.len())));
     }
     if size > DESCRIPTION_BYTES {
-        return Err(FieldError::new("generic", format!("makes it {size} bytes long: at most {DESCRIPTION_BYTES} are taken")));
+        return Err(FieldError::new("generic", format!("makes the description {size} bytes long, but the limit is {DESCRIPTION_BYTES}")));
     }
     Ok(description)
 }

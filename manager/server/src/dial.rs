@@ -1,4 +1,4 @@
-//! Connections to other managers for Raft, with this node's credentials.
+//! Opens Raft connections to other managers with this node's credentials.
 
 use std::net::SocketAddr;
 
@@ -6,10 +6,10 @@ use cluster_api::{Credentials, tls};
 use cluster_raft::Dial;
 use tonic::transport::{Channel, Endpoint};
 
-/// Mutual TLS with the node's credentials.
+/// Connects over mutual TLS with the node's credentials.
 #[derive(Debug, Clone)]
 pub struct TlsDial {
-    /// The node's; when they are replaced, new connections use the new ones.
+    /// The node's credentials. After they are renewed, new connections use the new ones.
     pub credentials: Credentials,
 }
 
@@ -17,7 +17,8 @@ impl Dial for TlsDial {
     fn dial(&self, address: SocketAddr) -> Channel {
         tls::connect(&address.to_string(), &self.credentials).unwrap_or_else(|error| {
             tracing::error!(%address, %error, "this manager's credentials cannot be used");
-            // Port 9 of nowhere: each use fails, and the next dial tries again.
+            // Return a channel to an unusable address, so that every call fails. The next dial
+            // tries again.
             Endpoint::from_static("http://0.0.0.0:9").connect_lazy()
         })
     }

@@ -1,4 +1,5 @@
-//! The dispatcher: the sessions with the agents of all nodes. Only the leader has any; another manager sends agents to it.
+//! The dispatcher, which serves the sessions with the agents of all nodes. Only the leader has
+//! sessions; other managers redirect agents to it.
 
 mod leave;
 mod loans;
@@ -25,11 +26,11 @@ use crate::core::{Core, manager_addresses};
 use crate::logs::Broker;
 use crate::relay::{self, Relay};
 
-/// Messages that may be on their way to one agent.
+/// The number of outgoing messages buffered per agent.
 const OUTBOX: usize = 8;
-/// From the opening of a stream to the agent's first message.
+/// How long an agent may take to send its first message after opening a stream.
 const HELLO_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
-/// Longest nonce or boot id, in bytes.
+/// The maximum length of a nonce or boot id in bytes.
 const NONCE_BYTES: usize = 128;
 
 /// The dispatcher service of one manager.
@@ -46,7 +47,7 @@ impl Dispatcher for DispatcherService {
 
     async fn session(&self, request: Request<Streaming<pb::AgentMessage>>) -> Result<Response<Self::SessionStream>, Status> {
         let caller = Caller::of(&request)?;
-        let node = caller.node.ok_or_else(|| Status::unauthenticated("a session needs a node's certificate"))?;
+        let node = caller.node.ok_or_else(|| Status::unauthenticated("a session requires a node certificate"))?;
         let peer = Visitor::of(&request);
         let term = self.core.term().ok_or_else(|| self.core.not_leading())?;
         let mut inbox = request.into_inner();
@@ -62,7 +63,7 @@ impl Dispatcher for DispatcherService {
     }
 
     async fn publish_logs(&self, request: Request<Streaming<pb::PublishLogsRequest>>) -> Result<Response<pb::PublishLogsResponse>, Status> {
-        let node = Caller::of(&request)?.node.ok_or_else(|| Status::unauthenticated("logs come from nodes"))?;
+        let node = Caller::of(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node can publish logs"))?;
         self.logs.publish(&self.core, node, request.into_inner()).await?;
         Ok(Response::new(pb::PublishLogsResponse {}))
     }
@@ -70,7 +71,7 @@ impl Dispatcher for DispatcherService {
     type ServeStream = BoxStream<'static, Result<pb::ToNode, Status>>;
 
     async fn serve(&self, request: Request<Streaming<pb::FromNode>>) -> Result<Response<Self::ServeStream>, Status> {
-        let node = Caller::of(&request)?.node.ok_or_else(|| Status::unauthenticated("only nodes serve callers"))?;
+        let node = Caller::of(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node can serve relay requests"))?;
         Ok(Response::new(relay::serve(&self.relay, node, request.into_inner()).await?))
     }
 
@@ -81,29 +82,29 @@ impl Dispatcher for DispatcherService {
     }
 
     async fn borrow(&self, request: Request<pb::BorrowRequest>) -> Result<Response<pb::BorrowResponse>, Status> {
-        let node = Caller::of(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node can borrow"))?;
+        let node = Caller::of(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node can lease an address block"))?;
         loans::lend(&self.core, node, request.get_ref()).await?;
         Ok(Response::new(pb::BorrowResponse {}))
     }
 
     async fn give_back(&self, request: Request<pb::GiveBackRequest>) -> Result<Response<pb::GiveBackResponse>, Status> {
-        let node = Caller::of(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node has borrowed"))?;
+        let node = Caller::of(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node can release an address block"))?;
         loans::take_back(&self.core, node, &request.get_ref().loans).await?;
         Ok(Response::new(pb::GiveBackResponse {}))
     }
 
     async fn tell_names(&self, request: Request<pb::TellNamesRequest>) -> Result<Response<pb::TellNamesResponse>, Status> {
-        let node = Caller::of(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node has borrowed"))?;
+        let node = Caller::of(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node can report container names"))?;
         loans::take_names(&self.core, node, request.into_inner()).await?;
         Ok(Response::new(pb::TellNamesResponse {}))
     }
 }
 
-/// What the connection says of a node that comes.
+/// The connection details of an agent.
 struct Visitor {
-    /// The role in its certificate.
+    /// The role in the node's certificate.
     role: Role,
-    /// When that ends.
+    /// The expiry time of the node's certificate.
     certified: Timestamp,
     address: String,
 }
@@ -121,27 +122,28 @@ impl Visitor {
     }
 }
 
-/// The first message, which must be a hello.
+/// Receives the first message of a session, which must be a hello.
 async fn hello(inbox: &mut Streaming<pb::AgentMessage>) -> Result<pb::Hello, Status> {
     let first = tokio::time::timeout(HELLO_TIMEOUT, inbox.message()).await;
-    let first = first.map_err(|_| Status::deadline_exceeded("no hello came"))??.and_then(|message| message.item);
+    let first = first.map_err(|_| Status::deadline_exceeded("timed out waiting for the hello message"))??.and_then(|message| message.item);
     match first {
         Some(pb::agent_message::Item::Hello(hello)) if hello.nonce.len() <= NONCE_BYTES && hello.boot_id.len() <= NONCE_BYTES => Ok(hello),
-        Some(_) | None => Err(Status::invalid_argument("the first message of a session is a hello with a short nonce and boot id")),
+        Some(_) | None => Err(Status::invalid_argument("the first message of a session must be a hello, with a nonce and boot id of at most 128 bytes each")),
     }
 }
 
 fn refused(node: NodeId, verdict: Verdict) -> Status {
-    tracing::error!(%node, ?verdict, "ALARM: two machines use the identity of one node; one of them is a copy: remove its state and let it join anew");
+    tracing::error!(%node, ?verdict, "ALARM: two hosts are using the same node identity, so one is a clone; remove the clone's state and join it again");
     Status::already_exists(match verdict {
         Verdict::Copied => {
-            "another machine has a live session as this node: one of the two is a copy; empty its state directory and join anew"
+            "another host already has a session as this node, so one of the two is a \
+             clone; empty the clone's state directory and join it again"
         }
-        Verdict::Replaced | Verdict::Open => "another start of this node's agent took its place: is a copy of the machine running?",
+        Verdict::Replaced | Verdict::Open => "this agent was replaced by another instance with the same node identity; check whether a clone of this host is running",
     })
 }
 
-/// What an agent must know of the managers.
+/// Builds the welcome message, which tells an agent about the managers and the heartbeat interval.
 fn welcome(view: &View) -> pb::Welcome {
     let period = liveness::Timing::of(view).period;
     pb::Welcome {

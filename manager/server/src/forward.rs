@@ -1,8 +1,9 @@
-//! Brings requests to the leader: a manager that does not lead passes the raw request on, with the caller's identity, and tries again for a
-//! short while when the leader changes.
+//! Forwards requests to the leader. A follower passes on the raw request with the caller's
+//! identity, and retries briefly if the leader changes.
 //!
-//! A request gets a key before its first try, so that a try whose answer was lost does not apply twice (failures A1, A2). Without a leader
-//! reads are answered from this manager's own state, marked as stale; the rest ends with the reason (failures A14).
+//! A request gets an idempotency key before the first attempt, so that it is not applied twice if a
+//! response is lost. If there is no leader, reads are served from this manager's own state and
+//! marked as stale, and other requests fail with the reason.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -33,24 +34,26 @@ use tower::Service;
 use crate::core::{Core, Leader};
 use crate::request::{Key, REQUEST_HEADER};
 
-/// How long a request waits for a leader. With the last try it ends within 2 s.
+/// How long a request waits for a leader. Including the last attempt, it ends within 2 s.
 const PATIENCE: Duration = Duration::from_millis(1_500);
-/// Pause between two tries while nothing changes.
+/// The delay between attempts while the leadership does not change.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Until a leader that was asked must begin to answer; after that it may be frozen or cut off.
+/// How long the leader may take to start responding before it is assumed to be frozen or
+/// partitioned.
 const TRY: Duration = Duration::from_millis(1_500);
-/// The same for the methods that wait for other managers.
+/// The attempt timeout for methods that wait for other managers.
 const LONG_TRY: Duration = Duration::from_secs(15);
-/// The methods during which the leader may wait for an external registry. They get [`LONG_TRY`] while the leader shows that it is alive.
+/// The methods during which the leader may wait for an external registry. They get
+/// [`LONG_ATTEMPT_TIMEOUT`] as long as the leader responds to probes.
 const USING_REGISTRIES: [&str; 6] = ["CreateService", "UpdateService", "PreviewService", "DeployStack", "SetLogin", "AdoptImage"];
-/// In a request that another manager passed on: it goes no further.
+/// The header that marks a forwarded request, which is never forwarded again.
 const HOP: &str = "cluster-hop";
-/// How long a request may take to come.
+/// The timeout for receiving the request body.
 const READING: Duration = Duration::from_secs(10);
-/// A frame has five bytes before the message.
+/// The message limit plus the five-byte gRPC frame header.
 const BODY_BYTES: usize = MESSAGE_BYTES + 5;
 
-/// Puts forwarding around a generated server.
+/// Middleware that adds forwarding to a generated gRPC server.
 #[derive(Clone)]
 pub(crate) struct Forward<S> {
     inner: S,
@@ -96,19 +99,19 @@ where
     }
 }
 
-/// A request that can be tried again.
+/// A fully buffered request, which can be retried.
 struct Held {
     head: http::request::Parts,
     body: Bytes,
 }
 
 impl Held {
-    /// Reads the whole request, and gives it a key.
+    /// Reads the whole request, and adds an idempotency key if it has none.
     async fn hold(request: Request<Body>) -> Result<Self, Status> {
         let (mut head, body) = request.into_parts();
         let reading = tokio::time::timeout(READING, Limited::new(body, BODY_BYTES).collect());
         let body =
-            reading.await.map_err(|_| Status::deadline_exceeded(format!("the request did not come within {} s", READING.as_secs())))?;
+            reading.await.map_err(|_| Status::deadline_exceeded(format!("the request was not received within {} s", READING.as_secs())))?;
         let body = body.map_err(|error| unread(error.as_ref()))?.to_bytes();
         if !head.headers.contains_key(REQUEST_HEADER) {
             let key = HeaderValue::from_str(&Key::random().request().to_string());
@@ -117,7 +120,7 @@ impl Held {
         Ok(Self { head, body })
     }
 
-    /// Tries until somebody answered or there is no more time.
+    /// Sends the request to the leader, retrying until it responds or the time is up.
     async fn bring<S>(self, place: Place, core: &Arc<Core>, inner: S) -> Result<Response<Body>, Status>
     where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone,
@@ -136,7 +139,7 @@ impl Held {
                 Leader::At(address) if !hopped => match self.pass_on(place, core, address).await {
                     Ok(answer) if !lost_leader(&answer) => return Ok(answer),
                     Ok(_) => {}
-                    Err(error) => tracing::debug!(%address, %error, "the leader did not take a request"),
+                    Err(error) => tracing::debug!(%address, %error, "failed to forward a request to the leader"),
                 },
                 Leader::At(_) | Leader::Nobody => {}
             }
@@ -144,12 +147,13 @@ impl Held {
                 core.waited_in_vain();
                 return self.without_leader(place, core, inner).await;
             }
-            // Whatever comes first: another leader, or the time for another try with the same one.
+            // Retry when the leadership changes, or after the interval with the same leader.
             drop(tokio::time::timeout(PAUSE, leadership.changed()).await);
         }
     }
 
-    /// The last resort: a read of what this manager has, or the reason why there is no answer.
+    /// Handles a request when no leader responded: serves a stale read if the method allows it, and
+    /// fails otherwise.
     async fn without_leader<S>(&self, place: Place, core: &Core, inner: S) -> Result<Response<Body>, Status>
     where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone,
@@ -184,7 +188,7 @@ impl Held {
         tokio::select! {
             biased;
             answer = calling => answer.map_err(|error| error.to_string()),
-            () = expired => Err(format!("it did not begin to respond within {} ms", timeout.as_millis())),
+            () = expired => Err(format!("it did not start responding within {} ms", timeout.as_millis())),
         }
     }
 
@@ -210,20 +214,22 @@ async fn until_silent(channel: Channel, limit: Duration) {
     }
 }
 
-/// Why a request was not read to its end.
+/// Converts an error from reading the request body into a status.
 fn unread(error: &(dyn std::error::Error + Send + Sync + 'static)) -> Status {
-    // The limit of the guard, for callers without a certificate, is below the words of the layers between.
+    // Search the whole error chain, because the lower limit for unauthenticated clients is enforced
+    // in an outer layer.
     let mut causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
     if !causes.any(|cause| cause.is::<LengthLimitError>()) {
-        return ApiError::unavailable(format!("the request broke off: {error}")).into();
+        return ApiError::unavailable(format!("the request was interrupted: {error}")).into();
     }
     let (most, strangers) = (print_bytes(MESSAGE_BYTES as u64), print_bytes(STRANGERS_BYTES as u64));
-    let what = format!("the request is too large: managers take {most} at most, and {strangers} without a certificate");
+    let what = format!("the request is too large: the limit is {most}, or {strangers} without a certificate");
     let error = ApiError::new(Kind::Full, code::LIMIT, what);
-    error.hint("keep large contents out of variables and arguments: mount a file of the hosts with --mount type=bind").into()
+    error.hint("keep large data out of environment variables and arguments; mount a host file with --mount type=bind instead").into()
 }
 
-/// The caller that the guard has seen. Without a guard nobody is trusted.
+/// Returns the caller that the authorization layer identified. Without that layer, the caller is
+/// unauthenticated.
 fn caller(request: &Request<Body>) -> Caller {
     request.extensions().get().copied().unwrap_or(Caller::ANYONE)
 }
@@ -237,7 +243,7 @@ where
     }
 }
 
-/// Whether an answer only says that its manager does not lead, or is not ready, or no longer.
+/// Returns whether a response only reports that the manager is not the leader or is not ready.
 fn lost_leader(answer: &Response<Body>) -> bool {
     Status::from_header_map(answer.headers()).is_some_and(|status| status::is_elsewhere(&status))
 }

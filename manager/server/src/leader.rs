@@ -1,5 +1,6 @@
-//! What a manager does while it leads: decide, dispatch, keep the members in order. When one of these ends by itself, leadership is given
-//! up: a leader that does not decide is worse than none (failures A9).
+//! Runs the leader's tasks: making decisions, dispatching, and reconciling the Raft membership. If
+//! any of them exits, the manager gives up leadership, because a leader that makes no decisions is
+//! worse than none.
 
 mod decide;
 mod judge;
@@ -23,14 +24,16 @@ use crate::leader::overload::Overload;
 use crate::leader::stall::Listening;
 use crate::seat;
 
-/// After leadership was given up and nobody took it.
+/// The interval between quorum checks after this manager gave up leadership and no other manager
+/// took over.
 const BREATH: Duration = Duration::from_secs(1);
-/// An election takes less: agents that lose their leader to one find the next at once.
+/// An upper bound on a normal election. After a gap shorter than this, agents find the new leader
+/// immediately.
 const ELECTION: Duration = Duration::from_secs(5);
-/// The longest that an agent needs for a round of all managers, most of them gone.
+/// The longest time that an agent needs to try all managers when most of them are down.
 pub const SEARCH: Duration = Duration::from_secs(30);
 
-/// Leads whenever Raft says so, until `stop`.
+/// Runs the leader's tasks whenever Raft elects this manager, until `stop` is canceled.
 pub(crate) async fn run(control: ControlService, stop: CancellationToken) {
     let core = Arc::clone(&control.core);
     let mut leadership = core.raft.leadership();
@@ -55,8 +58,9 @@ pub(crate) async fn run(control: ControlService, stop: CancellationToken) {
     }
 }
 
-/// Waits, after leadership was given up, until a majority confirms this manager or the term is over. Raft keeps a leader in office that has lost
-/// its quorum. If that manager went on serving its own agent, the agent would keep sending traffic to the hosts that are gone.
+/// Waits, after leadership was given up, until a majority confirms this manager or the term is
+/// over. Raft keeps a leader in office that has lost its quorum. If that manager went on serving
+/// its own agent, the agent would keep sending traffic to the hosts that are gone.
 async fn await_majority(core: &Core, term: u64) {
     let confirmed = async {
         tokio::time::sleep(BREATH).await;
@@ -70,10 +74,10 @@ async fn await_majority(core: &Core, term: u64) {
     }
 }
 
-/// For how long nobody has led, as this manager sees it.
+/// Measures how long the cluster has had no leader, as seen by this manager.
 #[derive(Debug, Default)]
 struct Unled {
-    /// What counts until somebody was seen to lead.
+    /// The minimum search time, which applies until the first leader is seen.
     at_start: Duration,
     since: Option<Instant>,
 }
@@ -86,15 +90,17 @@ impl Unled {
         }
     }
 
-    /// How long agents may need to find the next leader: they ask ever less often, and hosts that are gone cost them a timeout each. Who has
-    /// not found it yet is not down, and its containers are not to be replaced.
+    /// Returns how long agents may need to find the next leader. They back off between attempts,
+    /// and each manager that is down costs them a timeout. A node that is still searching is not
+    /// down, so its containers must not be replaced.
     fn search(&self) -> Duration {
         let unled = self.since.map(|since| since.elapsed()).filter(|unled| *unled >= ELECTION).unwrap_or_default();
         unled.min(SEARCH).max(self.at_start)
     }
 }
 
-/// A manager that was away may be out: it asks before it decides anything.
+/// Returns whether this manager may lead. It first checks that no later recovery superseded it
+/// while it was down.
 async fn may_lead(core: &Core) -> bool {
     core.asked_for_successor().await;
     core.succeeded_by().is_none()
@@ -103,23 +109,23 @@ async fn may_lead(core: &Core) -> bool {
 /// How a term ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
-    /// Raft says that another manager leads, or nobody.
+    /// Raft reports that this manager is no longer the leader, or a later recovery superseded it.
     Over,
-    /// A part of the work ended.
+    /// One of the leader's tasks exited.
     GaveUp,
 }
 
-/// Leads in one term, until it is over.
+/// Acts as the leader until the term ends.
 async fn lead(control: &ControlService, number: u64, search: Duration) -> End {
     let core = &control.core;
     let term = core.begin_term(number);
-    tracing::info!(term = number, "this manager leads");
+    tracing::info!(term = number, "this manager is now the leader");
     let mut parts = start(control, &term, search);
     let end = tokio::select! {
         () = over(core, number) => End::Over,
         () = core.succeeded() => End::Over,
         ended = parts.join_next() => {
-            tracing::error!(?ended, "a part of the leader ended: giving up leadership");
+            tracing::error!(?ended, "a leader task exited; giving up leadership");
             End::GaveUp
         }
     };
@@ -128,9 +134,9 @@ async fn lead(control: &ControlService, number: u64, search: Duration) -> End {
     if end == End::GaveUp
         && let Err(error) = core.raft.hand_over().await
     {
-        tracing::error!(%error, "leadership could not be given up");
+        tracing::error!(%error, "failed to transfer leadership");
     }
-    tracing::info!(term = number, "this manager no longer leads");
+    tracing::info!(term = number, "this manager is no longer the leader");
     end
 }
 
@@ -155,10 +161,10 @@ fn start(control: &ControlService, term: &Term, search: Duration) -> JoinSet<()>
     parts
 }
 
-/// Wakes the sessions that each applied entry concerns.
+/// Wakes the sessions that each applied entry affects.
 async fn route(core: &Core) {
     let (view, mut feed) = core.raft.subscribe();
-    // What happened before the subscription was in the view of every session, or is looked at now.
+    // Start with a resync, which covers all changes before the subscription.
     begin(core, &view);
     while let Some(message) = feed.next().await {
         match message {
@@ -173,7 +179,8 @@ async fn route(core: &Core) {
     }
 }
 
-/// All that sessions tell is made anew, for what happened before this view will not be heard of.
+/// Recomputes everything that sessions send, because no events will arrive for changes before this
+/// view.
 fn begin(core: &Core, view: &View) {
     *core.ahead() = Ahead::of(view);
     core.looks.begin(view.index());

@@ -1,19 +1,26 @@
-//! The managers' shell: what is I/O around the pure deciders of `cluster-decide` and the replicated state.
+//! The manager server: the I/O layer around the pure decision logic in `cluster-decide` and the
+//! replicated state.
 //!
-//! It is a building: who is on a floor uses what is on the floors below, and nothing beside or above it (`tests/tidy/tests/floors.rs`).
+//! The modules are layered. A module may only use modules in lower layers, which
+//! `tests/tidy/tests/floors.rs` enforces. From top to bottom:
 //!
-//! 1. [`manager`]: one manager, what a daemon starts; how a cluster begins and comes back.
-//! 2. `leader`: the loop that decides, and what else a leader does.
-//! 3. `control`: what users ask. `dispatcher`: the sessions with the agents.
-//! 4. [`ca`]: certificates of nodes, and join tokens. `acme`: certificates of routes.
-//!    `seat`: managers that come and go. `register`: what the state says of callers, for the guard.
-//!    `logs`, `relay` and `usage`: readers and callers, and the nodes that answer them. `forward`: brings requests to the leader.
-//! 5. `core`: what all above share. It reads, proposes, and says who leads.
-//! 6. `reports` and `looks`: what nodes say on its way into the log, and what they are told of it. `chronicle`: the news of the recent past.
-//! 7. `sessions`: who is connected. `questions`: what those were asked. `config`: how a manager runs.
-//! 8. `clock`, `dial`, `described`, `request`; `prober` and `tags`, which the daemon brings; `tally`, which counts for metrics.
+//! 1. [`manager`]: the entry point that a daemon starts, including cluster creation and recovery.
+//! 2. `leader`: the reconciliation loop and the leader's other duties.
+//! 3. `control`: the user-facing API. `dispatcher`: the sessions with the agents.
+//! 4. [`ca`]: node certificates and join tokens. `acme`: route certificates. `membership`: adding
+//!    and removing managers. `identities`: looks up callers for authorization. `logs`, `relay` and
+//!    `usage`: connect clients to the nodes that serve them. `forward`: forwards requests to the
+//!    leader.
+//! 5. `core`: shared by all layers above. It reads the state, proposes changes and tracks the
+//!    leader.
+//! 6. `reports` and `view_rounds`: node reports on their way into the log, and the views sent back
+//!    to nodes. `event_history`: recent events.
+//! 7. `sessions`: the connected agents. `pending_requests`: the requests sent to them. `config`:
+//!    the manager's settings.
+//! 8. `clock`, `dial`, `node_description` and `request`; `prober` and `tag_resolver`, which the
+//!    daemon implements; `metrics`.
 //!
-//! It decides nothing and keeps nothing that must survive it: the state is in Raft.
+//! This crate makes no decisions and has no durable data of its own: the state is in Raft.
 
 mod acme;
 pub mod ca;

@@ -1,8 +1,10 @@
-//! The log broker: joins readers of logs with the nodes that have the containers. Logs pass through the leader's memory and nowhere else.
+//! The log broker, which connects log readers to the nodes that have the containers. Logs only pass
+//! through the leader's memory and are not stored there.
 //!
-//! The lines of all tasks come in the order of their times: each node sends those of its containers so, and the reader merges the nodes'.
-//! Every queue is bounded: a slow reader slows the nodes' streams down, never a container. A node without a session, or that does not
-//! answer in time, is named in a notice; the others' lines come (failures E16, E17).
+//! The lines of all tasks are delivered in timestamp order: each node sends its lines in order, and
+//! the reader merges the nodes' streams. Every queue is bounded, so a slow reader slows down the
+//! nodes' streams but never a container. If a node has no session or does not respond in time, the
+//! reader gets a notice and still receives the other nodes' lines.
 
 mod publish;
 mod reader;
@@ -20,37 +22,39 @@ use tonic::Status;
 
 pub(crate) use reader::{Followed, Read, Wanted, has_container};
 
-/// Lines that wait for one reader.
+/// The number of lines buffered for one reader.
 const LINES: usize = 256;
-/// Lines of one node that wait for their turn.
+/// The number of lines buffered per node for merging.
 const AHEAD: usize = 64;
-/// Readers at the same time.
-const READERS: usize = 1_000;
-/// From the request to a node's first answer.
+/// The maximum number of concurrent readers.
+const MAX_READERS: usize = 1_000;
+/// How long a node may take to start responding to a request.
 const ANSWER: Duration = Duration::from_secs(2);
-/// How often it is looked whether a node has come, or come back.
+/// The interval for checking whether a node has connected or reconnected.
 const LOOK: Duration = Duration::from_millis(250);
-/// So long new lines of other nodes are held back for earlier ones of a node that has none ready.
+/// How long new lines are delayed in case an idle node sends earlier ones.
 const HOLD: Duration = Duration::from_millis(200);
 
-/// All readers of logs on this manager.
+/// The log readers on this manager.
 #[derive(Default)]
 pub(crate) struct Broker {
     subscriptions: Mutex<BTreeMap<String, Arc<Subscription>>>,
 }
 
-/// One reader.
+/// The state of one reader.
 pub(crate) struct Subscription {
     id: String,
     lines: mpsc::Sender<Result<pb::LogsResponse, Status>>,
     nodes: Mutex<BTreeMap<NodeId, Asked>>,
-    /// Whether it reads all tasks of a service: those whose containers are gone are left out then, without a word.
+    /// Whether it reads all tasks of a service. If so, tasks whose containers were removed are
+    /// skipped silently.
     of_service: bool,
-    /// The services whose requests it reads, from every router, in the place of what tasks write.
+    /// The services whose HTTP access logs it reads from all routers, instead of the tasks' output.
     routed: Vec<String>,
 }
 
-/// A line on its way, and the lines of one answer in their order.
+/// A log line that can be merged by timestamp. [`LineStream`] carries the lines of one response in
+/// order.
 struct Line(pb::LogLine);
 type Lines = ReceiverStream<Line>;
 
@@ -60,13 +64,14 @@ impl Timed for Line {
     }
 }
 
-/// What a node was asked for, and how far it is.
+/// The log requests sent to one node, and their progress.
 #[derive(Default)]
 struct Asked {
     tasks: BTreeSet<TaskId>,
-    /// Requests that were sent to it, each with the way for its lines until an answer takes it.
+    /// The requests by id, each with the sender for its lines until the node's response takes it.
     requests: BTreeMap<String, Option<mpsc::Sender<Line>>>,
-    /// The number of the session that it had when it was asked first; none when it had none.
+    /// The number of the node's session at the time of the first request, or `None` if it had no
+    /// session.
     session: Option<u64>,
 }
 
@@ -77,8 +82,8 @@ impl Broker {
 
     fn add(&self, subscription: &Arc<Subscription>) -> Result<(), Status> {
         let mut subscriptions = self.lock();
-        if subscriptions.len() >= READERS {
-            return Err(Status::resource_exhausted(format!("{READERS} readers of logs are open already; close some and try again")));
+        if subscriptions.len() >= MAX_READERS {
+            return Err(Status::resource_exhausted(format!("the limit of {MAX_READERS} open log readers has been reached; close some and try again")));
         }
         subscriptions.insert(subscription.id.clone(), Arc::clone(subscription));
         Ok(())
@@ -88,7 +93,7 @@ impl Broker {
         self.lock().remove(id);
     }
 
-    /// The subscription that a request to a node is of.
+    /// Returns the subscription that a request to a node belongs to.
     fn of_request(&self, request: &str) -> Option<Arc<Subscription>> {
         let (id, _) = request.split_once('.')?;
         self.lock().get(id).cloned()
@@ -100,8 +105,8 @@ impl Subscription {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes that a node is asked for tasks. Gives those that it was not asked for before, the id of the request (an agent answers each id
-    /// once), and the lines that it will answer with.
+    /// Records a request to a node for the logs of tasks. Returns the request id (an agent responds
+    /// to each id once), the tasks that were not requested before, and the stream of lines.
     fn ask(&self, node: NodeId, session: Option<u64>, tasks: impl IntoIterator<Item = TaskId>) -> Option<(String, Vec<TaskId>, Lines)> {
         let mut nodes = self.nodes();
         let asked = nodes.entry(node).or_insert_with(|| Asked { session, ..Asked::default() });
@@ -115,14 +120,15 @@ impl Subscription {
         Some((request, new, ReceiverStream::new(lines)))
     }
 
-    /// Nothing more is expected of what a node has not begun to answer.
+    /// Abandons the requests that a node has not started to respond to.
     fn give_up(&self, node: NodeId) {
         if let Some(asked) = self.nodes().get_mut(&node) {
             asked.requests.values_mut().for_each(|way| *way = None);
         }
     }
 
-    /// A node begins to answer a request: the way for its lines, when it was asked and has not answered yet.
+    /// Takes the sender for a request's lines when the node starts responding. Returns `None` if
+    /// the request is unknown or already has a response.
     fn begins(&self, node: NodeId, request: &str) -> Option<mpsc::Sender<Line>> {
         self.nodes().get_mut(&node)?.requests.get_mut(request)?.take()
     }
@@ -131,13 +137,14 @@ impl Subscription {
         self.nodes().get(&node).is_some_and(|asked| asked.tasks.contains(&task))
     }
 
-    /// The nodes that have not answered at all.
+    /// Returns the nodes that have not responded to any request.
     fn silent(&self) -> Vec<NodeId> {
         let silent = |asked: &Asked| !asked.requests.is_empty() && asked.requests.values().all(Option::is_some);
         self.nodes().iter().filter(|(_, asked)| silent(asked)).map(|(node, _)| *node).collect()
     }
 
-    /// Passes something on to the reader, and waits while it is slow. Whether it is still there.
+    /// Sends an item to the reader, waiting if it is slow. Returns whether the reader is still
+    /// connected.
     async fn tell(&self, item: pb::logs_response::Item) -> bool {
         self.lines.send(Ok(pb::LogsResponse { item: Some(item) })).await.is_ok()
     }

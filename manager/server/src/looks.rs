@@ -1,8 +1,9 @@
-//! What all sessions share when they look at the state: a view of it, and what `decide::network_view` keeps for the network views of all
-//! nodes.
+//! Computes the data that all sessions share when they re-evaluate the state: a view, and what
+//! `decide::network_view` maintains for the network views of all nodes.
 //!
-//! The router notes events. Sessions ask for their turn, and get it in rounds: the fabric follows the events once for all of them. A round is
-//! followed by a rest as long as itself, so thousands of changes a second are taken together, and a single one waits for nothing.
+//! The event router records events here. Sessions wait for the next round, which applies the
+//! recorded events once for all of them. Each round is followed by a pause of the same length, so
+//! thousands of changes per second are batched, while a single change is not delayed.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -15,37 +16,39 @@ use cluster_types::{Event, Version};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-/// So many sessions get their turn before all else that is ready runs. A thousand at once would keep heartbeats and the log waiting for
-/// seconds, and the agents that give up over that come back for whole views.
+/// The number of sessions that are woken before yielding to other tasks. Waking a thousand at once
+/// would delay heartbeats and the log for seconds, and the agents that time out would reconnect and
+/// need full views.
 const AT_ONCE: usize = 16;
-/// A timer cannot wait for less.
+/// The shortest pause after a round, which is the resolution of the timer.
 const REST_MIN: Duration = Duration::from_millis(1);
 const REST_MAX: Duration = Duration::from_millis(500);
-/// Events that may wait until a session looks. With more it costs less to begin anew.
+/// The maximum number of events buffered between rounds. Beyond that, a full rebuild is cheaper.
 const BACKLOG: usize = 20_000;
 
-/// A look at the state.
+/// The shared result of one round.
 pub(crate) struct Look {
     pub(crate) view: Arc<View>,
     pub(crate) fabric: Fabric,
     pub(crate) wording: Wording,
-    /// The fabric shows every entry up to this one. The view may be a little newer: what it shows more is noted next.
+    /// The log index up to which `fabric` is current. The view may be slightly newer; those entries
+    /// are part of the next round.
     pub(crate) index: Version,
 }
 
-/// Makes looks for the sessions, one at a time.
+/// Computes rounds for the sessions, one at a time.
 #[derive(Default)]
 pub(crate) struct Looks {
     noted: Mutex<Noted>,
     demand: Notify,
 }
 
-/// What the next round is made of.
+/// The input of the next round.
 #[derive(Default)]
 struct Noted {
-    /// Whether the router notes events.
+    /// Whether the event router is recording events.
     is_routed: bool,
-    /// Whether events are missing, so that the next look begins anew.
+    /// Whether events were skipped, so that the next round must rebuild everything.
     anew: bool,
     events: Vec<Event>,
     index: Version,
@@ -53,14 +56,15 @@ struct Noted {
 }
 
 impl Looks {
-    /// What happened up to `index` will not be noted: the next look begins anew.
+    /// Makes the next round rebuild everything, because the events up to `index` will not be
+    /// recorded.
     pub(crate) fn begin(&self, index: Version) {
         let mut noted = self.noted();
         (noted.is_routed, noted.anew, noted.events, noted.index) = (true, true, Vec::new(), index);
         self.demand.notify_one();
     }
 
-    /// One entry's events.
+    /// Records the events of one entry.
     pub(crate) fn note(&self, applied: &Applied) {
         let mut noted = self.noted();
         noted.index = noted.index.max(applied.index);
@@ -73,12 +77,13 @@ impl Looks {
         }
     }
 
-    /// Forgets everything: this manager does not lead any more.
+    /// Discards all pending data when this manager stops leading.
     pub(crate) fn end(&self) {
         *self.noted() = Noted::default();
     }
 
-    /// A look that shows all that was noted until now. It fails when this manager does not lead any more.
+    /// Requests a round that includes all events recorded so far. The receiver fails if this
+    /// manager stops leading.
     pub(crate) fn turn(&self) -> oneshot::Receiver<Arc<Look>> {
         let (waiting, turn) = oneshot::channel();
         self.noted().waiting.push(waiting);
@@ -86,7 +91,8 @@ impl Looks {
         turn
     }
 
-    /// Makes looks as they are needed, until it is dropped or cannot. Only the leader runs it.
+    /// Computes rounds on demand, until the future is dropped or a round fails. Runs only on the
+    /// leader.
     pub(crate) async fn run(&self, raft: &Raft) {
         let mut last: Option<Arc<Look>> = None;
         loop {
@@ -94,10 +100,10 @@ impl Looks {
             let waiting = std::mem::take(&mut noted.waiting);
             let look = match last.take().filter(|_| !noted.anew) {
                 Some(look) if noted.is_shown_by(&look) => look,
-                // The view is taken after the events, so that it shows them.
+                // Take the view after the events, so that it includes them.
                 last => match make(last, raft.view(), noted).await {
                     Ok(look) => look,
-                    Err(error) => return tracing::error!(%error, "network views could not be made"),
+                    Err(error) => return tracing::error!(%error, "failed to compute the network views"),
                 },
             };
             hand_out(&look, waiting).await;
@@ -108,7 +114,7 @@ impl Looks {
         }
     }
 
-    /// Waits until a session wants a look.
+    /// Waits until a session requests a round, and returns its input.
     async fn round(&self) -> Noted {
         loop {
             self.demand.notified().await;
@@ -131,12 +137,13 @@ impl Noted {
     }
 }
 
-/// Beside the executor: it may take milliseconds, and heartbeats must not wait for it.
+/// Computes a round on a blocking thread, because it can take milliseconds and must not delay
+/// heartbeats.
 async fn make(last: Option<Arc<Look>>, view: Arc<View>, noted: Noted) -> Result<Arc<Look>, tokio::task::JoinError> {
     tokio::task::spawn_blocking(move || Arc::new(next(last, view, &noted))).await
 }
 
-/// The look that follows the last one; a whole new one when there is none.
+/// Derives a round from the previous one, or builds it from scratch if there is none.
 fn next(last: Option<Arc<Look>>, view: Arc<View>, noted: &Noted) -> Look {
     let Some(last) = last else {
         return Look { fabric: Fabric::of(&view), wording: Wording::default(), index: view.index(), view };
@@ -147,13 +154,14 @@ fn next(last: Option<Arc<Look>>, view: Arc<View>, noted: &Noted) -> Look {
     Look { view, fabric, wording: Wording::default(), index }
 }
 
-/// It waits for no session: one whose agent does not read holds nobody up.
+/// Sends a round to the waiting sessions without waiting for any of them, so that a stuck agent
+/// cannot delay the others.
 async fn hand_out<T: Clone>(look: &T, waiting: Vec<oneshot::Sender<T>>) {
     for (place, session) in waiting.into_iter().enumerate() {
         if place > 0 && place.is_multiple_of(AT_ONCE) {
             tokio::task::yield_now().await;
         }
-        // It may have ended.
+        // The session may have ended.
         drop(session.send(look.clone()));
     }
 }

@@ -1,4 +1,4 @@
-//! One manager: what a daemon starts when its node's role is manager, and the services that it then serves.
+//! The manager that a daemon starts when its node has the manager role, and its gRPC services.
 
 mod creation;
 pub mod recovery;
@@ -29,7 +29,8 @@ use crate::forward::Forward;
 use crate::leader;
 use crate::seat::SeatGiver;
 
-/// A running manager. Dropping it stops its work as a leader, but not Raft, which its owner shuts down.
+/// A running manager. Dropping it stops its leader tasks. Raft keeps running until its owner shuts
+/// it down.
 pub struct Manager {
     core: Arc<Core>,
     control: ControlService,
@@ -42,12 +43,14 @@ pub struct Manager {
 }
 
 impl Manager {
-    /// Starts a manager over its part of Raft. `credentials` are its node's; when they are replaced, new connections use the new ones.
+    /// Starts a manager on top of a Raft instance. `credentials` are the node's; after they are
+    /// renewed, new connections use the new ones.
     #[must_use]
     pub fn start(config: ManagerConfig, raft: Raft, credentials: Credentials) -> Self {
         let probes = Probes::new(config.prober.clone());
         let core = Arc::new(Core::new(raft, config, credentials));
-        // Callers come in by the one service and nodes by the other, and here they meet.
+        // These are shared, because clients connect to the control service and nodes to the
+        // dispatcher.
         let (logs, relay) = (Arc::default(), Arc::default());
         let (chronicle, asking) = Chronicle::new();
         let (raft, written) = (core.raft.clone(), Arc::clone(&chronicle));
@@ -67,8 +70,8 @@ impl Manager {
         Self { core, control, dispatcher, probes, stop, leading, watching, writing }
     }
 
-    /// The services for the port of mutual TLS: Control, Images, Ca, Dispatcher, Raft. They must be behind [`cluster_api::guard::GuardLayer`] with
-    /// [`Manager::admit`].
+    /// Returns the services for the mutual TLS port: Control, Images, Ca, Dispatcher and Raft. They
+    /// must be wrapped in a [`cluster_api::guard::GuardLayer`] with [`Manager::identity_lookup`].
     #[must_use]
     pub fn serve(&self) -> Routes {
         let core = || Arc::clone(&self.core);
@@ -81,7 +84,8 @@ impl Manager {
             .add_service(Forward::new(&self.core, raft))
     }
 
-    /// The services for the unix socket: Control and Images. They must be behind the guard too.
+    /// Returns the services for the Unix socket: Control and Images. They must also be wrapped in
+    /// the authorization layer.
     #[must_use]
     pub fn control(&self) -> Routes {
         let control = ControlServer::new(self.control.clone()).max_decoding_message_size(MESSAGE_BYTES);
@@ -89,29 +93,31 @@ impl Manager {
         Routes::new(Forward::new(&self.core, control)).add_service(Forward::new(&self.core, images))
     }
 
-    /// What the guard asks: what the cluster's state says of callers.
+    /// Returns the lookup that the authorization layer uses to check callers against the cluster
+    /// state.
     #[must_use]
     pub fn admit(&self) -> Admit {
         Arc::clone(&self.core) as Admit
     }
 
-    /// Raft, for status and shutdown.
+    /// Returns the Raft handle, for status and shutdown.
     #[must_use]
     pub fn raft(&self) -> &Raft {
         &self.core.raft
     }
 
-    /// Whether this manager does a leader's work. One that has lost its quorum does not, although Raft keeps it in office.
+    /// Returns whether this manager is acting as the leader. A leader that has lost its quorum is
+    /// not, although Raft still reports it as the leader.
     #[must_use]
     pub fn is_leading(&self) -> bool {
         self.core.term().is_some()
     }
 
-    /// Stops leading work and waits for its end. Raft goes on until it is shut down.
+    /// Stops the leader tasks and waits for them to exit. Raft keeps running until it is shut down.
     pub async fn stop(mut self) {
         self.stop.cancel();
         if let Err(error) = (&mut self.leading).await {
-            tracing::error!(%error, "the leader's work ended badly");
+            tracing::error!(%error, "the leader task failed");
         }
     }
 }

@@ -1,54 +1,56 @@
-//! What sends and hears probes of the overlay for a manager, as a trait: sockets are the node's, and the daemon brings them.
+//! The interface through which a manager sends and receives overlay probes. It is a trait, because
+//! the sockets belong to the node and the daemon provides them.
 
 use std::net::Ipv4Addr;
 
 use tokio::sync::OwnedSemaphorePermit;
 
-/// Sends and hears probes at this manager's own address of the overlay.
+/// Sends and receives probes at this manager's overlay address.
 #[tonic::async_trait]
 pub trait Prober: Send + Sync + 'static {
-    /// Where this manager probes from.
+    /// Returns the address and MTU that this manager probes from.
     ///
     /// # Errors
-    /// Why it cannot, for people.
+    /// Returns a message for users that explains why probing is not possible.
     async fn stand(&self) -> Result<Stand, String>;
 
-    /// Sends a few probes to another host and hears that host's, both at the overlay's UDP port and with the nonce in them.
+    /// Sends a few probes to another host and receives that host's probes. Both directions use the
+    /// overlay's UDP port and carry the nonce.
     ///
     /// # Errors
-    /// Why it cannot, for people.
+    /// Returns a message for users that explains why probing is not possible.
     async fn exchange(&self, probe: Probe) -> Result<Heard, String>;
 }
 
-/// Where a manager probes from.
+/// The address and MTU that a manager probes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stand {
-    /// Its address of the overlay.
+    /// The manager's overlay address.
     pub address: Ipv4Addr,
-    /// The largest packet of the interface that has it: the full size.
+    /// The MTU of the interface with that address, which is the size of a full-size probe.
     pub mtu: u32,
 }
 
-/// What is to be probed.
+/// The parameters of a probe exchange.
 #[derive(Debug)]
 pub struct Probe {
-    /// The other host.
+    /// The address of the other host.
     pub peer: Ipv4Addr,
     /// The overlay's UDP port.
     pub port: u16,
-    /// In every probe of both sides.
+    /// The nonce that both sides put in every probe.
     pub nonce: [u8; 16],
-    /// Only so many send at once: dropped when the last probe is sent.
+    /// The permit that limits concurrent probes. It is dropped once the last probe is sent.
     pub turn: OwnedSemaphorePermit,
 }
 
-/// What came of it.
+/// The result of a probe exchange.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Heard {
-    /// A small probe arrived.
+    /// Whether a small probe arrived.
     pub small: bool,
-    /// One of the other host's full size arrived.
+    /// Whether a probe with the other host's full MTU arrived.
     pub full: bool,
-    /// What kept this host from sending.
+    /// The error that prevented this host from sending, if any.
     pub trouble: Option<String>,
 }

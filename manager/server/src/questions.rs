@@ -1,4 +1,5 @@
-//! The questions that nodes have not answered yet. Each node answers each question once, and only what it was asked.
+//! Tracks the usage requests that nodes have not responded to yet. A node can respond to each
+//! request once, and only to requests that were sent to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,20 +9,20 @@ use cluster_types::{NodeId, RequestId};
 use tokio::sync::mpsc;
 use tonic::Status;
 
-/// Questions at the same time: so many people may look at once.
-const QUESTIONS: usize = 256;
+/// The maximum number of concurrent requests.
+const MAX_PENDING_REQUESTS: usize = 256;
 
-/// All of them.
+/// All pending requests, by id.
 #[derive(Clone, Default)]
 pub(crate) struct Questions(Arc<Mutex<BTreeMap<String, Question>>>);
 
 struct Question {
-    /// Those that have not answered.
+    /// The nodes that have not responded yet.
     nodes: BTreeSet<NodeId>,
     answers: mpsc::Sender<(NodeId, pb::NodeUsage)>,
 }
 
-/// A question, and its answers as they come. It ends when it is dropped.
+/// Receives the responses to one request. Dropping it cancels the request.
 pub(crate) struct Asked {
     pub(crate) id: String,
     questions: Questions,
@@ -29,15 +30,15 @@ pub(crate) struct Asked {
 }
 
 impl Questions {
-    /// Begins to wait for the answers of some nodes.
+    /// Registers a request that expects a response from each of `nodes`.
     pub(crate) fn ask(&self, nodes: impl Iterator<Item = NodeId>) -> Result<Asked, Status> {
         let nodes: BTreeSet<NodeId> = nodes.collect();
         let mut questions = self.lock();
-        if questions.len() >= QUESTIONS {
-            return Err(Status::resource_exhausted(format!("{QUESTIONS} others look at what the nodes use already: try again later")));
+        if questions.len() >= MAX_PENDING_REQUESTS {
+            return Err(Status::resource_exhausted(format!("the limit of {MAX_PENDING_REQUESTS} concurrent usage requests has been reached; try again later")));
         }
         let id = RequestId::from_bits(rand::random()).to_string();
-        // Room for all of them: no session waits for a slow caller.
+        // Buffer all responses, so that a slow client never blocks a session.
         let (sender, answers) = mpsc::channel(nodes.len().max(1));
         if !nodes.is_empty() {
             questions.insert(id.clone(), Question { nodes, answers: sender });
@@ -45,13 +46,13 @@ impl Questions {
         Ok(Asked { id, questions: self.clone(), answers })
     }
 
-    /// A node answers. What nobody asked it is dropped.
+    /// Delivers a node's response. Unsolicited responses are dropped.
     pub(crate) fn answer(&self, node: NodeId, usage: pb::NodeUsage) {
         let id = usage.question.clone();
         self.settle(&id, node, |answers| drop(answers.try_send((node, usage))));
     }
 
-    /// Waits no longer for a node. Whether it was waited for.
+    /// Stops waiting for a node. Returns whether its response was pending.
     fn settle(&self, id: &str, node: NodeId, with: impl FnOnce(&mpsc::Sender<(NodeId, pb::NodeUsage)>)) -> bool {
         let mut questions = self.lock();
         let Some(question) = questions.get_mut(id) else { return false };
@@ -71,17 +72,17 @@ impl Questions {
 }
 
 impl Asked {
-    /// The next answer; none when all that were asked have answered.
+    /// Returns the next response, or `None` once no node is pending.
     pub(crate) async fn next(&mut self) -> Option<(NodeId, pb::NodeUsage)> {
         self.answers.recv().await
     }
 
-    /// Waits no longer for a node. Whether it was waited for.
+    /// Stops waiting for a node. Returns whether its response was pending.
     pub(crate) fn give_up(&self, node: NodeId) -> bool {
         self.questions.settle(&self.id, node, |_| {})
     }
 
-    /// Those that have not answered.
+    /// Returns the nodes that have not responded yet.
     pub(crate) fn silent(&self) -> BTreeSet<NodeId> {
         self.questions.lock().get(&self.id).map(|question| question.nodes.clone()).unwrap_or_default()
     }
@@ -112,6 +113,6 @@ mod tests {
         assert!(asked.give_up(second) && !asked.give_up(second));
         assert_eq!(asked.next().await, None, "all have answered");
         drop(questions.ask([first].into_iter()).unwrap());
-        assert!(questions.lock().is_empty(), "nobody waits any more");
+        assert!(questions.lock().is_empty(), "no request is pending");
     }
 }

@@ -1,4 +1,5 @@
-//! What the state says of callers, for the guard in front of all services: nodes and their certificates, and access tokens.
+//! Looks up nodes, their certificates and access tokens in the state, for the authorization layer
+//! in front of all services.
 
 use cluster_api::Identity;
 use cluster_api::guard::{Register, Shown, Standing};
@@ -26,7 +27,7 @@ impl Register for Core {
     }
 }
 
-/// What is kept of the secret of an access token.
+/// Returns the digest under which an access token's secret is stored.
 pub(crate) fn digest(secret: u128) -> [u8; 32] {
     Sha256::digest(secret.to_be_bytes()).into()
 }

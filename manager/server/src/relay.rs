@@ -1,7 +1,9 @@
-//! The relay: a stream both ways between a caller and the node of a container, through the manager that the caller asked.
+//! The relay: a bidirectional stream between a client and a container's node, through the manager
+//! that the client connected to.
 //!
-//! The leader only summons the node; then its part is done, so a change of the leader ends no stream. Messages pass through as they are, and no
-//! more than the receiver takes: a slow caller slows the node's process down, and nobody else. When one side is gone the other hears it.
+//! The leader only sends the connect-back request, so a leader change does not interrupt a stream.
+//! Messages pass through unchanged and with backpressure: a slow client slows down only its own
+//! process on the node. When one side disconnects, the other side's stream ends.
 
 mod transfer;
 
@@ -24,32 +26,32 @@ pub(crate) use transfer::transfer;
 
 use crate::core::Core;
 
-/// Callers at the same time.
-const CALLERS: usize = 2_000;
-/// How long a caller may take to say what he wants.
+/// The maximum number of clients that wait for a node at the same time.
+const MAX_WAITING_CLIENTS: usize = 2_000;
+/// How long a client or a node may take to send its first message.
 const ERRAND: Duration = Duration::from_secs(5);
-/// How long a node may take to come.
+/// How long a node may take to connect back.
 const ANSWER: Duration = Duration::from_secs(5);
-/// Messages on their way to a node.
+/// The number of messages buffered for a node.
 const MESSAGES: usize = 4;
 
 type ToCaller = BoxStream<'static, Result<pb::FromNode, Status>>;
 type ToNode = BoxStream<'static, Result<pb::ToNode, Status>>;
 
-/// The callers that wait for their nodes.
+/// The clients that are waiting for a node to connect back, by request id.
 #[derive(Default)]
 pub(crate) struct Relay(Mutex<BTreeMap<String, oneshot::Sender<Visit>>>);
 
-/// A node that came.
+/// The stream of a node that has connected back.
 pub(crate) struct Visit {
     node: NodeId,
-    /// Bytes of input that it takes at first.
+    /// The node's initial flow control window for input, in bytes.
     takes: u32,
     said: Streaming<pb::FromNode>,
     hears: mpsc::Sender<Result<pb::ToNode, Status>>,
 }
 
-/// A caller's place among those that wait, for as long as he does.
+/// Keeps a client registered as waiting until it is dropped.
 struct Waiting<'a> {
     relay: &'a Relay,
     id: String,
@@ -62,8 +64,8 @@ impl Relay {
 
     fn wait(&self) -> Result<(Waiting<'_>, oneshot::Receiver<Visit>), Status> {
         let mut waiting = self.lock();
-        if waiting.len() >= CALLERS {
-            return Err(Status::resource_exhausted(format!("{CALLERS} callers wait for their nodes already: try again later")));
+        if waiting.len() >= MAX_WAITING_CLIENTS {
+            return Err(Status::resource_exhausted(format!("the limit of {MAX_WAITING_CLIENTS} pending relay requests has been reached; try again later")));
         }
         let id = RequestId::from_bits(rand::random()).to_string();
         let (meets, met) = oneshot::channel();
@@ -78,38 +80,39 @@ impl Drop for Waiting<'_> {
     }
 }
 
-/// Brings a caller and a node together. `summon` has the leader call the node, under the id that it is given.
+/// Connects a client to a node. `summon` has the leader send a connect-back request with the given
+/// id.
 pub(crate) async fn open<S>(core: &Core, relay: &Relay, mut asked: Streaming<pb::ToNode>, summon: S) -> Result<ToCaller, Status>
 where
     S: AsyncFnOnce(&str, pb::Errand) -> Result<pb::Reached, Status>,
 {
-    let first = timeout(ERRAND, asked.message()).await.map_err(|_| Status::deadline_exceeded("no errand came"))??;
+    let first = timeout(ERRAND, asked.message()).await.map_err(|_| Status::deadline_exceeded("timed out waiting for the relay request"))??;
     let Some(pb::ToNode { item: Some(Asked::Errand(errand)) }) = first else {
-        return Err(Status::invalid_argument("the first message of a caller is an errand"));
+        return Err(Status::invalid_argument("the first message from a client must be a relay request"));
     };
     let (waiting, met) = relay.wait()?;
     let reached = summon(&waiting.id, errand).await?;
     let slow = || Status::from(absent(core, &reached));
     let visit = timeout(ANSWER, met).await.map_err(|_| slow())?.map_err(|_| slow())?;
     if visit.node.to_string() != reached.node {
-        return Err(Status::permission_denied("another node came than the one that was summoned"));
+        return Err(Status::permission_denied("a different node connected than the one that was requested"));
     }
     tokio::spawn(pass_on(asked, visit.hears));
     let first = pb::FromNode { item: Some(Said::Reached(reached)), takes: visit.takes };
     Ok(futures::stream::once(async { Ok(first) }).chain(visit.said).boxed())
 }
 
-/// Has a node come for the managers themselves. `summon` calls it, under the id that it is given.
+/// Connects the manager itself to a node. `summon` sends a connect-back request with the given id.
 pub(crate) async fn call(relay: &Relay, node: NodeId, summon: impl AsyncFnOnce(&str) -> Result<(), ApiError>) -> Result<Visit, ApiError> {
     let full = |status: Status| ApiError::unavailable(status.message().to_owned());
     let (waiting, met) = relay.wait().map_err(full)?;
     summon(&waiting.id).await?;
-    let slow = || ApiError::unavailable(format!("it did not come within {} s", ANSWER.as_secs()));
+    let slow = || ApiError::unavailable(format!("it did not connect within {} s", ANSWER.as_secs()));
     let visit = timeout(ANSWER, met).await.map_err(|_| slow())?.map_err(|_| slow())?;
-    if visit.node == node { Ok(visit) } else { Err(ApiError::denied("another node came than the one that was summoned")) }
+    if visit.node == node { Ok(visit) } else { Err(ApiError::denied("a different node connected than the one that was requested")) }
 }
 
-/// Waits until a node has done what it came for.
+/// Waits until a node has completed its relay request.
 pub(crate) async fn done(mut visit: Visit) -> Result<(), ApiError> {
     while let Ok(Some(message)) = visit.said.message().await {
         match message.item {
@@ -118,36 +121,37 @@ pub(crate) async fn done(mut visit: Visit) -> Result<(), ApiError> {
             _ => {}
         }
     }
-    Err(ApiError::unavailable("it went before it was done"))
+    Err(ApiError::unavailable("it disconnected before completing the request"))
 }
 
-/// Why a node that was summoned did not come.
+/// Returns the error for a node that did not connect back.
 fn absent(core: &Core, reached: &pb::Reached) -> ApiError {
     let host = &reached.node_hostname;
     let view = core.raft.view();
     let node = reached.node.parse().ok().and_then(|node| view.node(node));
     if node.is_some_and(|node| node.knows(Format::LENT_NAMES)) {
-        let what = format!("node {host} did not come within {} s", ANSWER.as_secs());
-        return ApiError::unavailable(what).hint(format!("see how it is: cluster node inspect {host}"));
+        let what = format!("node {host} did not connect within {} s", ANSWER.as_secs());
+        return ApiError::unavailable(what).hint(format!("check the node: cluster node inspect {host}"));
     }
-    ApiError::precondition(format!("{host} has an older version of cluster, which does not answer to this"))
-        .hint(format!("update cluster on {host}, then repeat the command"))
+    // `cluster upgrade` matches "has an older version of cluster" in this message.
+    ApiError::precondition(format!("{host} has an older version of cluster, which does not support this request"))
+        .hint(format!("upgrade cluster on {host}, then run the command again"))
 }
 
-/// A node comes for a caller. What it is to hear.
+/// Accepts a node that connects back, and returns the stream of messages from its client.
 pub(crate) async fn serve(relay: &Relay, node: NodeId, mut said: Streaming<pb::FromNode>) -> Result<ToNode, Status> {
-    let first = timeout(ERRAND, said.message()).await.map_err(|_| Status::deadline_exceeded("no errand was named"))??;
+    let first = timeout(ERRAND, said.message()).await.map_err(|_| Status::deadline_exceeded("timed out waiting for the relay request id"))??;
     let Some(pb::FromNode { item: Some(Said::Errand(id)), takes }) = first else {
-        return Err(Status::invalid_argument("the first message of a node names its errand"));
+        return Err(Status::invalid_argument("the first message from a node must be the relay request id"));
     };
     let (hears, heard) = mpsc::channel(MESSAGES);
-    let gone = || Status::not_found("nobody waits for this errand any more");
+    let gone = || Status::not_found("no client is waiting for this relay request");
     let meets = relay.lock().remove(&id).ok_or_else(gone)?;
     meets.send(Visit { node, takes, said, hears }).map_err(|_| gone())?;
     Ok(ReceiverStream::new(heard).boxed())
 }
 
-/// Until the caller or the node is gone. The node then hears the end of its stream.
+/// Forwards the client's messages until either side disconnects. The node's stream then ends.
 async fn pass_on(mut asked: Streaming<pb::ToNode>, hears: mpsc::Sender<Result<pb::ToNode, Status>>) {
     loop {
         let message = tokio::select! {

@@ -1,7 +1,8 @@
-//! What nodes report on its way into the log: coalesced for each task, newest wins, and batched over all sessions.
+//! Queues node reports for the log. Statuses are coalesced per task, where the newest wins, and
+//! batched across all sessions.
 //!
-//! There is no fixed delay: whatever came in while the last proposal was under way goes with the next one. A burst of thousands of
-//! statuses costs a few entries, a single one no wait.
+//! There is no fixed delay: everything that arrived during one proposal goes into the next. A burst
+//! of thousands of statuses costs only a few entries, and a single status is not delayed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,10 +16,10 @@ use tokio::sync::Notify;
 
 use crate::sessions::Handle;
 
-/// After a proposal that did not get into the log in time.
+/// The delay before a failed proposal is retried.
 const RETRY: Duration = Duration::from_millis(250);
 
-/// What waits for the next proposal.
+/// The reports that are waiting for the next proposal.
 #[derive(Default)]
 pub(crate) struct Reports {
     pending: Mutex<Pending>,
@@ -27,22 +28,23 @@ pub(crate) struct Reports {
 
 #[derive(Default)]
 struct Pending {
-    /// Changes of nodes, in their order.
+    /// Node changes, in order.
     nodes: Vec<Change>,
     /// The newest status of each task.
     tasks: BTreeMap<TaskId, (NodeId, TaskStatus)>,
-    /// Sessions to tell how many of their statuses are in the log.
+    /// The sessions to acknowledge after the commit, each with its total status count.
     acknowledge: BTreeMap<u64, (Arc<Handle>, u64)>,
 }
 
 impl Reports {
-    /// A change of a node.
+    /// Queues a node change.
     pub(crate) fn node(&self, change: Change) {
         self.lock().nodes.push(change);
         self.filled.notify_one();
     }
 
-    /// Statuses that a session reported. `received` is how many it has reported in all.
+    /// Queues task statuses from a session. `received` is the total number that the session has
+    /// received.
     pub(crate) fn tasks(&self, session: &Arc<Handle>, statuses: Vec<(TaskId, TaskStatus)>, received: u64) {
         let mut pending = self.lock();
         for (task, status) in statuses {
@@ -53,7 +55,7 @@ impl Reports {
         self.filled.notify_one();
     }
 
-    /// Proposes what comes in until it is dropped. Only the leader runs it.
+    /// Proposes queued reports until the future is dropped. Runs only on the leader.
     pub(crate) async fn run<T, F>(&self, propose: impl Fn(Vec<Change>) -> F)
     where
         F: Future<Output = Result<T, ProposeError>>,
@@ -65,7 +67,8 @@ impl Reports {
         }
     }
 
-    /// Forgets what waits: another manager leads now, and the agents report to it again.
+    /// Discards the queued reports after leadership is lost. The agents send them again to the new
+    /// leader.
     pub(crate) fn clear(&self) {
         *self.lock() = Pending::default();
     }
@@ -75,7 +78,7 @@ impl Reports {
     }
 }
 
-/// Proposes a batch and tells the sessions.
+/// Proposes a batch, then acknowledges it to the sessions.
 async fn flush<T, F>(propose: impl Fn(Vec<Change>) -> F, pending: Pending)
 where
     F: Future<Output = Result<T, ProposeError>>,
@@ -93,17 +96,19 @@ where
     }
 }
 
-/// The nodes of which a status does not fit into any entry. What nodes say is cut to less as it comes in, so there should be none.
+/// Returns the nodes with a status that is too large for an entry. There should be none, because
+/// reports are truncated on arrival.
 fn losers(too_large: &[Change]) -> BTreeSet<NodeId> {
     let node = |change: &Change| {
-        tracing::error!(about = %change.key(), "what a node reported is too large for the log, and is left out");
+        tracing::error!(about = %change.key(), "dropping a node report that is too large for the log");
         if let Change::Task(_, TaskStep::Report(node, _)) = change { Some(*node) } else { None }
     };
     too_large.iter().filter_map(node).collect()
 }
 
-/// Proposes until it is in the log. A proposal that took too long may be there twice then, which changes nothing: a status does not go
-/// back. When another manager leads nobody waits any more: the sessions end, and their agents report to the next leader.
+/// Retries a proposal until it is committed. A proposal that timed out may be applied twice, which
+/// is harmless because a status never moves backward. If leadership is lost, this future is
+/// dropped, the sessions end, and the agents report to the new leader.
 async fn until_logged<T, F>(propose: impl Fn() -> F) -> T
 where
     F: Future<Output = Result<T, ProposeError>>,
@@ -112,7 +117,7 @@ where
     loop {
         match propose().await {
             Ok(logged) => return logged,
-            Err(error) if !is_told => tracing::warn!(%error, "what nodes reported is not in the log yet; trying again"),
+            Err(error) if !is_told => tracing::warn!(%error, "failed to commit node reports; retrying"),
             Err(_) => {}
         }
         is_told = true;

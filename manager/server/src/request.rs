@@ -1,7 +1,7 @@
-//! Keys of requests: what makes a retried one the same one, so that it is applied once (failures A1, A2).
+//! Idempotency keys, which identify a retried request so that it is applied only once.
 //!
-//! The client may give a key. A manager that passes a request on, or tries it again, adds one in a header; without either the request
-//! stands for itself.
+//! The client may supply a key. A manager that forwards or retries a request adds one in a header.
+//! A request with neither gets a random key.
 
 use cluster_types::{Id, IdStream, RequestId};
 use sha2::{Digest, Sha256};
@@ -10,18 +10,19 @@ use tonic::Request;
 /// The header in which a manager adds a key to a request that has none.
 pub(crate) const REQUEST_HEADER: &str = "cluster-request";
 
-/// The key of one request.
+/// The idempotency key of one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Key(RequestId);
 
-/// Messages that can carry their client's key.
+/// A message that can carry a client-supplied key.
 pub(crate) trait Keyed {
-    /// The client's key; empty when it gave none.
+    /// Returns the client's key, which is empty if it supplied none.
     fn request_id(&self) -> &str;
 }
 
 impl Key {
-    /// The key of `request` to `method`. The same text for two methods gives two keys.
+    /// Returns the key of a request to `method`. The same client key gives different keys for
+    /// different methods.
     pub(crate) fn of<T: Keyed>(method: &str, request: &Request<T>) -> Self {
         match request.get_ref().request_id() {
             "" => Self::added(method, request.metadata()),
@@ -29,7 +30,8 @@ impl Key {
         }
     }
 
-    /// The key of a request that cannot carry its client's: a manager's key, or none that another has.
+    /// Returns the key of a request without a client key: derived from the header that a manager
+    /// added, or else random.
     pub(crate) fn added(method: &str, headers: &tonic::metadata::MetadataMap) -> Self {
         match headers.get(REQUEST_HEADER).and_then(|value| value.to_str().ok()) {
             Some(added) => Self::hashed(&[method, "added", added]),
@@ -37,17 +39,17 @@ impl Key {
         }
     }
 
-    /// A key that no other request has.
+    /// Returns a new random key.
     pub(crate) fn random() -> Self {
         Self(Id::from_bits(rand::random()))
     }
 
-    /// The key of the same request when it is made anew, against a newer state, for the `times`th time.
+    /// Returns the key for retry number `times` of the same request against a newer state.
     pub(crate) fn again(self, times: u32) -> Self {
         if times == 0 { self } else { Self::hashed(&["again", &self.0.to_string(), &times.to_string()]) }
     }
 
-    /// A key that these texts have, and no others.
+    /// Derives a key from a list of strings.
     pub(crate) fn hashed(texts: &[&str]) -> Self {
         let mut hash = Sha256::new();
         for text in texts {
@@ -59,12 +61,12 @@ impl Key {
         Self(Id::from_bits(first.iter().fold(0, |bits, byte| bits << 8 | u128::from(*byte))))
     }
 
-    /// The idempotency key of the log entry.
+    /// Returns the request id for the log entry.
     pub(crate) fn request(self) -> RequestId {
         self.0
     }
 
-    /// The id of the object that the request makes: the same when it is tried again.
+    /// Returns the id of the object that the request creates, which is the same for every retry.
     pub(crate) fn made<K>(self) -> Id<K> {
         IdStream::new(0, self.0.bits()).next_id()
     }

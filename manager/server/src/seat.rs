@@ -1,8 +1,9 @@
-//! Seats in the Raft group: a new manager asks for one, and the leader keeps the group's members equal to the seats in the state, one
-//! change at a time (failures D2 to D7).
+//! Raft membership. A new manager requests membership, and the leader reconciles the Raft group
+//! with the memberships in the state, one change at a time.
 //!
-//! A seat is given by a log entry, so that every manager knows of it; its Raft id is a log index, so that it is never used again. A manager
-//! leaves the group before its role changes. The leader never removes itself: it hands the lead over first.
+//! A membership is granted by a log entry, so that every manager learns of it. Its Raft id is a log
+//! index, so that it is never reused. A manager leaves the group before its role changes. The
+//! leader never removes itself; it transfers leadership first.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,16 +21,17 @@ use tonic::{Code, Request, Response, Status};
 use crate::core::{Core, in_cluster, manager_addresses};
 use crate::request::Key;
 
-/// How long the new manager's port may take to answer.
+/// The timeout for connecting back to a new manager's port.
 const DIAL_BACK: Duration = Duration::from_secs(3);
-/// After a change, or a try of one.
+/// The delay after a change or a failed attempt.
 const PAUSE: Duration = Duration::from_millis(100);
-/// The longest time without a look at who answers.
+/// The maximum time between checks of which members respond.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
-/// Entries that a learner may lack when it gets its vote.
+/// The number of entries that a learner may be behind and still be promoted to a voter.
 const CAUGHT_UP: u64 = 100;
 
-/// Gives seats. The leader's part of the Raft service.
+/// Handles the membership requests of new managers. This is the part of the Raft service that runs
+/// on the leader.
 pub(crate) struct SeatGiver {
     pub(crate) core: Arc<Core>,
 }
@@ -37,63 +39,66 @@ pub(crate) struct SeatGiver {
 #[tonic::async_trait]
 impl Seats for SeatGiver {
     async fn seat(&self, request: Request<pb::SeatRequest>) -> Result<Response<pb::SeatResponse>, Status> {
-        let node = Caller::of(&request)?.node.ok_or_else(|| Status::unauthenticated("only a manager takes a seat"))?;
+        let node = Caller::of(&request)?.node.ok_or_else(|| Status::unauthenticated("only a manager node can request raft membership"))?;
         let key = Key::added("Seat", request.metadata());
         let address = request.get_ref().address.parse();
         let address: SocketAddr =
-            address.map_err(|_| cluster_api::FieldError::new("address", "HOST:PORT with an IP address is expected"))?;
+            address.map_err(|_| cluster_api::FieldError::new("address", "must be HOST:PORT, where HOST is an IP address"))?;
         let view = self.core.read_current().await?;
         let known = view.node(node).ok_or_else(ApiError::removed)?;
         if known.spec.role != Role::Manager {
-            return Err(ApiError::precondition("this node is a worker: `cluster node promote` makes it a manager").into());
+            return Err(ApiError::precondition("this node is a worker; promote it with `cluster node promote` first").into());
         }
         dial_back(&self.core, address).await?;
         let seat = ManagerSeat { raft_id: self.core.unique_index().await?, address };
         let view = self.core.propose(key, vec![Change::Node(node, NodeStep::Seat(Some(seat)))]).await?;
-        // When the request was tried before, the seat of the first try counts.
+        // If this is a retry, the membership from the first attempt applies.
         let seat =
-            view.node(node).and_then(|node| node.manager.clone()).ok_or_else(|| ApiError::conflict("the seat was taken away again"))?;
-        tracing::info!(%node, raft_id = seat.raft_id, %address, "a manager got its seat");
+            view.node(node).and_then(|node| node.manager.clone()).ok_or_else(|| ApiError::conflict("the raft membership was revoked"))?;
+        tracing::info!(%node, raft_id = seat.raft_id, %address, "granted raft membership to a manager");
         let seals = in_cluster(&view)?.sealing.is_some();
         Ok(Response::new(pb::SeatResponse { raft_id: seat.raft_id, manager_addresses: manager_addresses(&view), seals }))
     }
 }
 
-/// Whether the managers can reach a new one (failures D8). Any answer over mutual TLS will do: its services come up when it has its seat.
+/// Checks that the managers can reach a new manager. Any response over mutual TLS is enough,
+/// because its services only start once it is a member.
 async fn dial_back(core: &Core, address: SocketAddr) -> Result<(), ApiError> {
     let unreachable = |why: String| {
-        ApiError::precondition(format!("the managers cannot reach the new one at {address}: {why}"))
-            .hint("open that port between the managers, or give another address with --advertise-addr")
+        ApiError::precondition(format!("the managers cannot reach the new manager at {address}: {why}"))
+            .hint("open that port between the managers, or choose another address with --advertise-addr")
     };
     let mut client = CaClient::new(core.channel(address)?);
     let answer = tokio::time::timeout(DIAL_BACK, client.get_root(pb::GetRootRequest {})).await;
     match answer.map(|answer| answer.map_err(|status| (status.code(), status))) {
         Ok(Err((Code::Unavailable | Code::Unknown | Code::Cancelled, status))) => Err(unreachable(status.message().to_owned())),
         Ok(Ok(_) | Err(_)) => Ok(()),
-        Err(_) => Err(unreachable(format!("no answer within {} s", DIAL_BACK.as_secs()))),
+        Err(_) => Err(unreachable(format!("no response within {} s", DIAL_BACK.as_secs()))),
     }
 }
 
-/// Keeps the group's members equal to the seats until it is dropped. Only the leader runs it.
+/// Reconciles the Raft group with the state until the future is dropped. Runs only on the leader.
 pub(crate) async fn members(core: &Core) {
     let (_, mut feed) = core.raft.subscribe();
     loop {
         if let Some(task) = next_task(core) {
             match carry_out(core, task).await {
-                Ok(()) => tracing::info!(?task, "the managers' group has changed"),
-                Err(error) => tracing::warn!(?task, %error, "the managers' group did not change; trying again"),
+                Ok(()) => tracing::info!(?task, "the raft membership changed"),
+                Err(error) => tracing::warn!(?task, %error, "failed to change the raft membership; retrying"),
             }
             tokio::time::sleep(PAUSE).await;
             continue;
         }
-        // A learner that catches up, or a member that is heard again, makes no event.
+        // Also poll, because there is no event when a learner catches up or a member responds
+        // again.
         if let Ok(false) = tokio::time::timeout(LOOK_AGAIN, changed(&mut feed)).await {
             return;
         }
     }
 }
 
-/// Waits until a node changed in what matters here.
+/// Waits for a node change that affects the membership. Returns false if the subscription has
+/// ended.
 async fn changed(feed: &mut cluster_raft::Subscription) -> bool {
     loop {
         match feed.next().await {
@@ -115,14 +120,14 @@ fn matters(object: &Object, before: Option<&Object>, kind: EventKind) -> bool {
     before.is_none_or(|before| node.manager != before.manager || node.spec.role != before.spec.role)
 }
 
-/// What is to be done next.
+/// The next step of the reconciliation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Task {
-    /// A change of the group.
+    /// Change the Raft group.
     Group(membership::Step),
-    /// A member is gone: its node gives its seat up.
+    /// Clear the membership of a demoted node that has left the group.
     Vacate(NodeId),
-    /// A member is reached at another address.
+    /// Update a member's address.
     Move(u64, SocketAddr),
 }
 
@@ -143,7 +148,7 @@ fn next_task(core: &Core) -> Option<Task> {
     view.nodes().filter_map(|node| node.manager.as_ref()).find(moved).map(|seat| Task::Move(seat.raft_id, seat.address))
 }
 
-/// The group as this leader sees it.
+/// Returns the Raft group as this leader sees it.
 fn group(core: &Core) -> membership::Group {
     let (members, progress) = (core.raft.membership(), core.raft.progress());
     let near_end = |matched: &Option<u64>| matched.is_some_and(|matched| matched + CAUGHT_UP >= progress.last.unwrap_or(0));
@@ -165,7 +170,7 @@ async fn carry_out(core: &Core, task: Task) -> Result<(), ApiError> {
         Task::Group(membership::Step::AddLearner { node, raft_id }) => {
             let view = core.raft.view();
             let seat = view.node(node).and_then(|node| node.manager.as_ref());
-            let seat = seat.ok_or_else(|| ApiError::conflict("the seat was taken away again"))?;
+            let seat = seat.ok_or_else(|| ApiError::conflict("the raft membership was revoked"))?;
             core.raft.add_learner(raft_id, seat.address).await.map_err(refusal)
         }
         Task::Group(membership::Step::Promote { raft_id }) => core.raft.promote(raft_id).await.map_err(refusal),
@@ -176,16 +181,17 @@ async fn carry_out(core: &Core, task: Task) -> Result<(), ApiError> {
     }
 }
 
-/// Takes a node out of the Raft group, when it is a manager, and then out of the state. Also what a leaving node asks for.
+/// Removes a node from the Raft group if it is a manager, and then from the state. Also used when a
+/// node leaves.
 pub(crate) async fn discard(core: &Core, key: Key, view: &View, node: &Arc<Node>, force: bool) -> Result<(), ApiError> {
     let name = &node.description.hostname;
     if node.id == core.node {
         let alone = view.nodes().filter(|node| node.manager.is_some()).count() == 1;
-        let error = ApiError::precondition(format!("{name} leads the cluster now, so it cannot be removed"));
+        let error = ApiError::precondition(format!("{name} is the current leader and cannot be removed"));
         return Err(if alone {
-            error.hint("it is the only manager: without it the cluster ends. To end it: `cluster leave --force` there")
+            error.hint("it is the only manager, so removing it destroys the cluster. To do that, run `cluster leave --force` on it")
         } else {
-            error.hint(format!("demote it first, so that another manager leads: `cluster node demote {name}`"))
+            error.hint(format!("demote it first, so that another manager becomes the leader: `cluster node demote {name}`"))
         });
     }
     if !force && (node.role() == Role::Manager) {
@@ -200,18 +206,18 @@ pub(crate) async fn discard(core: &Core, key: Key, view: &View, node: &Arc<Node>
     Ok(())
 }
 
-/// Whether the managers keep their quorum without a node (failures D6).
+/// Checks that the managers keep their quorum without a node.
 pub(crate) fn demotable(core: &Core, view: &View, node: &Node) -> Result<(), ApiError> {
     let refused = |refusal: membership::Refusal| ApiError::new(Kind::Precondition, code::QUORUM, refusal.to_string());
     membership::can_remove_manager(view, node.id, &core.reachable()).map_err(refused)
 }
 
-/// Takes a manager out of the group at once, because its node is to be removed.
+/// Removes a manager from the Raft group immediately, because its node is being removed.
 async fn vacate(core: &Core, node: &Node) -> Result<(), ApiError> {
     let Some(seat) = &node.manager else { return Ok(()) };
     core.propose(Key::random(), vec![Change::Node(node.id, NodeStep::Seat(None))]).await?;
     core.raft.remove(seat.raft_id).await.or_else(|error| match error {
-        // The loop is at it already.
+        // The reconciliation loop is already making a change, and will remove the member.
         MembershipError::Busy => Ok(()),
         error => Err(refusal(error)),
     })

@@ -1,5 +1,6 @@
-//! The sessions that are open on this manager: one for each node. The router wakes them, the log broker sends through them, liveness reads
-//! who is there, and each learns from the others how far their nodes have come with their network views.
+//! The table of the sessions that are open on this manager, one per node. The event router wakes
+//! sessions through it, the log broker sends through it, and the liveness check reads it. Sessions
+//! also use it to learn which network view version the other nodes have applied.
 
 mod handle;
 
@@ -14,7 +15,7 @@ use cluster_types::{NodeId, Timestamp, Version};
 
 pub(crate) use handle::Handle;
 
-/// All sessions.
+/// All sessions on this manager.
 #[derive(Default)]
 pub(crate) struct Sessions {
     table: Mutex<Table>,
@@ -24,21 +25,23 @@ pub(crate) struct Sessions {
 #[derive(Default)]
 struct Table {
     nodes: BTreeMap<NodeId, NodeSessions>,
-    /// The sessions that hold tasks back until all nodes have applied a newer view, with what all had applied when they last looked.
+    /// The sessions that have draining tasks and wait for all nodes to apply a newer view, each
+    /// with the lowest applied version that it last saw.
     holding: BTreeMap<NodeId, Version>,
 }
 
-/// What is remembered of a node.
+/// The session state of one node.
 #[derive(Default)]
 struct NodeSessions {
     open: Option<Arc<Handle>>,
-    /// When a session that has ended was last heard.
+    /// The time of the last message of the node's previous session.
     heard: Option<Timestamp>,
     nonces: Nonces,
 }
 
 impl Sessions {
-    /// Opens the session of a node that came in, or says why not. The node's old session ends.
+    /// Opens a session for a node and ends its previous one, or returns the reason for rejecting
+    /// it.
     pub(crate) fn open(&self, node: NodeId, arrival: Arrival, silence: Duration, now: Timestamp) -> Result<Arc<Handle>, Verdict> {
         let mut table = self.lock();
         let sessions = table.nodes.entry(node).or_default();
@@ -57,12 +60,14 @@ impl Sessions {
         let handle = Arc::new(Handle::new(number, node, arrival, now));
         sessions.open = Some(Arc::clone(&handle));
         table.holding.remove(&node);
-        // Whoever waits for this node waits for what it applies from now on.
+        // The new session has not applied any view yet, so reset the version that the draining
+        // sessions have seen.
         table.holding.values_mut().for_each(|seen| *seen = Version(0));
         Ok(handle)
     }
 
-    /// A session ended. Whether it was still its node's: then the node is disconnected.
+    /// Records that a session has ended. Returns whether it was the node's current session, in
+    /// which case the node is now disconnected.
     pub(crate) fn closed(&self, handle: &Handle) -> bool {
         let mut table = self.lock();
         if !table.has(handle) {
@@ -77,35 +82,37 @@ impl Sessions {
         true
     }
 
-    /// The open session of a node.
+    /// Returns the open session of a node.
     pub(crate) fn of(&self, node: NodeId) -> Option<Arc<Handle>> {
         self.lock().nodes.get(&node).and_then(|sessions| sessions.open.clone())
     }
 
-    /// The nodes with an open session.
+    /// Returns the nodes that have an open session.
     pub(crate) fn nodes(&self) -> Vec<NodeId> {
         self.lock().open().map(|handle| handle.node).collect()
     }
 
-    /// When each node was last heard, open session or not.
+    /// Returns the time of each node's last message, whether or not its session is still open.
     pub(crate) fn heard(&self) -> BTreeMap<NodeId, Timestamp> {
         let heard = |sessions: &NodeSessions| sessions.open.as_ref().map(|open| open.heard_at()).or(sessions.heard);
         self.lock().nodes.iter().filter_map(|(node, sessions)| Some((*node, heard(sessions)?))).collect()
     }
 
-    /// Has the sessions of these nodes look at the state.
+    /// Makes the sessions of these nodes re-evaluate the state.
     pub(crate) fn wake(&self, nodes: impl IntoIterator<Item = NodeId>) {
         let table = self.lock();
         nodes.into_iter().filter_map(|node| table.nodes.get(&node)?.open.as_ref()).for_each(|handle| handle.look());
     }
 
-    /// The same with all sessions.
+    /// Makes all sessions re-evaluate the state.
     pub(crate) fn wake_all(&self) {
         self.lock().open().for_each(|handle| handle.look());
     }
 
-    /// The state whose network view each node with an open session has applied, and whom they still wait for. The session of `holder` is woken when
-    /// all have a newer one, or wait for others, until it [lets go](Self::let_go): it asks before it decides, so that nothing is missed in between.
+    /// Returns the view version that each connected node has applied, and the addresses that still
+    /// have requests in flight. Until it [unregisters](Self::unregister_drain), `holder` is woken
+    /// when all nodes have applied a newer version or those addresses change. A session calls this
+    /// before it decides, so that it cannot miss a change in between.
     pub(crate) fn hold(&self, holder: &Handle) -> Traffic {
         let mut table = self.lock();
         let applied: BTreeMap<NodeId, Version> = table.open().map(|handle| (handle.node, handle.applied())).collect();
@@ -116,18 +123,19 @@ impl Sessions {
         Traffic { applied, answering, ..Traffic::default() }
     }
 
-    /// The state whose network view each node with an open session has applied.
+    /// Returns the network view version that each connected node has applied.
     pub(crate) fn progress(&self) -> BTreeMap<NodeId, Version> {
         self.lock().open().map(|handle| (handle.node, handle.applied())).collect()
     }
 
-    /// The node of some session waits for others than before.
+    /// Wakes the draining sessions after a node reported a different set of addresses with requests
+    /// in flight.
     pub(crate) fn answered(&self) {
         let table = self.lock();
         table.holding.keys().filter_map(|node| table.nodes.get(node)?.open.as_ref()).for_each(|handle| handle.look());
     }
 
-    /// A session holds nothing back.
+    /// Records that a session has no draining tasks.
     pub(crate) fn let_go(&self, holder: &Handle) {
         let mut table = self.lock();
         if table.has(holder) {
@@ -135,12 +143,12 @@ impl Sessions {
         }
     }
 
-    /// The node of some session has applied a newer view.
+    /// Wakes the draining sessions, if necessary, after a node has applied a newer view.
     pub(crate) fn applied(&self) {
         self.lock().wake_holding();
     }
 
-    /// Ends the session of a node that was removed, and forgets the node.
+    /// Ends the session of a removed node and drops the node's entry.
     pub(crate) fn forget(&self, node: NodeId) {
         let mut table = self.lock();
         table.holding.remove(&node);
@@ -150,7 +158,7 @@ impl Sessions {
         table.wake_holding();
     }
 
-    /// Ends all sessions: this manager does not lead any more.
+    /// Ends all sessions when this manager stops leading.
     pub(crate) fn end_all(&self) {
         std::mem::take(&mut *self.lock()).open().for_each(|handle| handle.end.cancel());
     }
@@ -165,12 +173,12 @@ impl Table {
         self.nodes.values().filter_map(|sessions| sessions.open.as_ref())
     }
 
-    /// Whether a session is still its node's.
+    /// Returns whether a session is its node's current session.
     fn has(&self, handle: &Handle) -> bool {
         self.nodes.get(&handle.node).and_then(|sessions| sessions.open.as_ref()).is_some_and(|open| open.number == handle.number)
     }
 
-    /// Wakes the sessions that hold something back, when what all nodes have applied is newer than when they looked.
+    /// Wakes each draining session for which all nodes have applied a newer view than it last saw.
     fn wake_holding(&self) {
         if self.holding.is_empty() {
             return;
@@ -217,10 +225,10 @@ mod tests {
 
         assert_eq!(sessions.hold(&first).applied.into_values().collect::<Vec<_>>(), [Version(5), Version(6), Version(7)]);
         apply(&sessions, &first, 8);
-        assert!(first.take_change(), "all have 6");
+        assert!(first.take_change(), "all nodes have applied version 6");
         sessions.let_go(&first);
         apply(&sessions, &second, 9);
-        assert!(!first.take_change(), "it holds nothing any more");
+        assert!(!first.take_change(), "it no longer has draining tasks");
     }
 
     #[test]

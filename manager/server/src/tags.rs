@@ -1,51 +1,56 @@
-//! What asks registries outside, as a trait: images are the node's business, and the daemon brings it.
+//! The interface for querying external registries. It is a trait, because image handling belongs to
+//! the node and the daemon provides it.
 
 use cluster_types::{ImageRef, Login, Manifest, Platform};
 
-/// Looks tags up for this manager.
+/// Resolves image tags and queries registries for this manager.
 #[tonic::async_trait]
 pub trait Tags: Send + Sync + 'static {
-    /// What a tag means now.
+    /// Resolves a tag to its current digest.
     async fn look_up(&self, image: &ImageRef) -> Meaning;
 
-    /// What an image of a registry outside needs, which is named by its digest. The manager has checked that.
+    /// Fetches the manifest of an external image that is referenced by digest, and verifies the
+    /// digest.
     ///
     /// # Errors
-    /// Why the registry does not say, for people.
+    /// Returns a message for users that explains why the registry did not provide it.
     async fn describe(&self, image: &ImageRef) -> Result<Manifest, String>;
 
-    /// The paths that an image declares with `VOLUME`. A source that has no image configurations reports none.
+    /// Returns the paths that an image declares with `VOLUME`. The default implementation reports
+    /// none.
     ///
     /// # Errors
-    /// Why the image's configuration cannot be read.
+    /// Returns the reason why the image's configuration cannot be read.
     async fn volumes(&self, _image: &ImageRef) -> Result<Vec<String>, String> {
         Ok(Vec::new())
     }
 
-    /// The platforms of an image that is named by its digest; empty when they cannot be found out.
+    /// Returns the platforms of an image that is referenced by digest, or none if they cannot be
+    /// determined.
     async fn platforms(&self, _: &ImageRef) -> Vec<Platform> {
         Vec::new()
     }
 
-    /// Tries a login at an external registry. Returns its token server if that must be stored with the login.
+    /// Verifies credentials with an external registry. Returns the registry's token server if it
+    /// must be stored with them.
     ///
     /// # Errors
-    /// Why the login failed, as a message for the user.
+    /// Returns a message for users that explains why the login failed.
     async fn enter(&self, registry: &str, login: &Login) -> Result<Option<String>, String>;
 }
 
-/// What a tag means.
+/// The result of resolving a tag.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Meaning {
-    /// The content with this digest, everywhere and for ever.
+    /// The digest that the tag points to.
     Content(String),
     /// The tag could not be resolved.
     Unknown {
         /// The kind of failure.
         failure: LookupFailure,
-        /// Why, for people.
+        /// The reason, as a message for users.
         reason: String,
-        /// The digest of what this manager's host has under that name.
+        /// The digest of the image that this manager's host has under that name, if any.
         here: Option<String>,
     },
 }

@@ -1,4 +1,5 @@
-//! What a manager's state has, in numbers: for metrics. Counted when somebody asks; a manager that does not lead counts what it knows.
+//! Counts the objects in a manager's state for metrics. The counts are computed on demand, and a
+//! follower counts its local state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,39 +7,39 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::{NodeState, Service, ServiceMode, Task, TaskState, UpdateState};
 
-/// See the module.
+/// The object counts of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Tally {
-    /// How many nodes are in each state.
+    /// The number of nodes in each state.
     pub nodes: BTreeMap<NodeState, u64>,
-    /// How many tasks are in each state, those that ended and are remembered included.
+    /// The number of tasks in each state, including terminated tasks that are still retained.
     pub tasks: BTreeMap<TaskState, u64>,
-    /// Each service.
+    /// The metrics of each service.
     pub services: Vec<ServiceTally>,
-    /// Networks.
+    /// The number of networks.
     pub networks: u64,
 }
 
-/// One service in numbers.
+/// The task counts of one service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceTally {
-    /// Its name.
+    /// The service name.
     pub name: String,
-    /// How it is, in a word.
+    /// The service's state, which is one of [`ClusterMetrics::SERVICE_STATES`].
     pub state: &'static str,
-    /// How many of its tasks should run.
+    /// The desired number of tasks.
     pub wanted: u64,
-    /// How many of those run, ready or not.
+    /// The number of running tasks, whether or not they are ready.
     pub running: u64,
-    /// How many of those take traffic.
+    /// The number of running tasks that receive traffic.
     pub serving: u64,
 }
 
 impl Tally {
-    /// The words for the states of a service.
+    /// All values of a service's state.
     pub const SERVICE_STATES: [&'static str; 4] = ["ok", "degraded", "updating", "paused"];
 
-    /// Counts.
+    /// Counts the objects in a view.
     #[must_use]
     pub fn of(view: &View) -> Self {
         let mut tally = Self { networks: view.networks().count() as u64, ..Self::default() };
@@ -53,7 +54,7 @@ impl ServiceTally {
     /// Counts the tasks of a service.
     pub(crate) fn of(view: &View, service: &Service) -> Self {
         let wanted: Vec<&Arc<Task>> = view.tasks_of_service(service.id).filter(|task| task.is_wanted()).collect();
-        // What is kept on a lost node may run there, but serves nobody.
+        // A task on a node that is down may still be running, but it serves no traffic.
         let is_there = |task: &Task| task.node.and_then(|node| view.node(node)).is_some_and(|node| node.status.state != NodeState::Down);
         let there = || wanted.iter().filter(|task| task.status.state == TaskState::Running && is_there(task));
         let serving = there().filter(|task| task.status.is_serving()).count() as u64;
@@ -67,7 +68,7 @@ impl ServiceTally {
         let state = match service.update.as_ref().map(|update| update.state) {
             Some(UpdateState::Updating | UpdateState::RollbackStarted | UpdateState::Canary) => "updating",
             Some(UpdateState::Paused | UpdateState::RollbackPaused) => "paused",
-            // A job's tasks are to end.
+            // Jobs are never degraded, because their tasks are meant to exit.
             _ if serving < wanted && !service.spec.mode.is_job() => "degraded",
             Some(UpdateState::Completed | UpdateState::RollbackCompleted) | None => "ok",
         };

@@ -1,5 +1,6 @@
-//! What nodes and tasks use, asked of the nodes when somebody looks and never else. All that are concerned are asked at once over their
-//! sessions, and each answer goes on to the caller as it comes. A node that is not connected, or does not answer in time, is named.
+//! Queries the resource usage of nodes and tasks, on demand only. All affected nodes are queried at
+//! once over their sessions, and each response is streamed to the client as it arrives. A node that
+//! is not connected or does not respond in time is reported as such.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,21 +20,22 @@ use tonic::Status;
 use crate::core::Core;
 use crate::questions::Asked;
 
-/// How long a node may take to answer.
+/// How long a node may take to respond.
 const ANSWER: Duration = Duration::from_secs(2);
-/// Answers that wait for a slow caller.
+/// The number of responses buffered for a slow client.
 const WAITING: usize = 16;
 
-/// What the nodes answer, as it comes.
+/// The stream of the nodes' responses.
 pub(crate) type Answers = BoxStream<'static, Result<pb::UsageResponse, Status>>;
 
-/// The question to all routers what they have counted: of some services, or of all.
+/// Returns a query to every router for the request counts of `services`, or of all services if it
+/// is empty.
 pub(crate) fn of_routers(view: &View, services: Vec<String>) -> BTreeMap<NodeId, pb::UsageWanted> {
     let wanted = pb::UsageWanted { routes: true, services, ..pb::UsageWanted::default() };
     view.nodes().filter(|node| node.spec.routes()).map(|node| (node.id, wanted.clone())).collect()
 }
 
-/// Asks each of these nodes for something.
+/// Sends a query to each node and returns the stream of responses.
 pub(crate) fn ask(core: &Arc<Core>, wanted: BTreeMap<NodeId, pb::UsageWanted>) -> Result<Answers, Status> {
     let asked = core.questions.ask(wanted.keys().copied())?;
     let (tell, told) = mpsc::channel(WAITING);
@@ -41,7 +43,8 @@ pub(crate) fn ask(core: &Arc<Core>, wanted: BTreeMap<NodeId, pb::UsageWanted>) -
     Ok(ReceiverStream::new(told).boxed())
 }
 
-/// Asks, and passes on what comes until all have answered, the time is over or the caller is gone.
+/// Sends the queries and forwards the responses, until all nodes have responded, the timeout
+/// expires or the client disconnects.
 async fn answer(
     core: Arc<Core>,
     wanted: BTreeMap<NodeId, pb::UsageWanted>,
@@ -62,7 +65,7 @@ async fn answer(
             return;
         }
     }
-    let late = format!("did not answer within {} s", ANSWER.as_secs());
+    let late = format!("did not respond within {} s", ANSWER.as_secs());
     for node in asked.silent() {
         if tell.send(Ok(silent(&core.raft.view(), node, &late))).await.is_err() {
             return;
@@ -79,7 +82,8 @@ fn named(view: &View, node: NodeId) -> pb::UsageResponse {
     pb::UsageResponse { node: node.to_string(), node_hostname: hostname, ..pb::UsageResponse::default() }
 }
 
-/// A node's answer with what the state says beside it. A node speaks for its own tasks only (failures H5).
+/// Adds data from the state to a node's response. Tasks that are not on that node are dropped,
+/// because a node may only report its own.
 fn filled(view: &View, id: NodeId, load: Load, usage: pb::NodeUsage) -> pb::UsageResponse {
     let own = |usage: pb::TaskUsage| {
         let task = usage.task.parse().ok().and_then(|task: TaskId| view.task(task)).filter(|task| task.node == Some(id))?;

@@ -1,5 +1,6 @@
-//! Whole managers on loopback: real Raft on disk, real TLS, fake agents.
-#![expect(clippy::unwrap_used, reason = "a test ends where something is not as it should be")]
+//! Integration tests of complete managers on loopback, with real Raft on disk, real TLS and fake
+//! agents.
+#![expect(clippy::unwrap_used, reason = "a test should panic on any unexpected result")]
 
 #[path = "manager/agent.rs"]
 mod agent;

@@ -1,4 +1,4 @@
-//! The way to an authority, and the cluster's account there. Whatever it answers takes bounded time and memory.
+//! The ACME client and the cluster's ACME account. Every response is limited in time and size.
 
 use std::time::Duration;
 
@@ -17,17 +17,18 @@ use super::{Failed, author, bundle};
 use crate::core::Core;
 use crate::request::Key;
 
-/// For one request.
+/// The timeout of one request to the ACME server.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// For the look at a new authority, while a user waits.
+/// The timeout for checking a new ACME server, which is short because a user is waiting.
 const GLANCE: Duration = Duration::from_secs(4);
-/// Bytes of one answer.
+/// The maximum size of a response body.
 const ANSWER: usize = 256 << 10;
-/// Between two questions when to renew: at least, after a failure, and at most.
+/// The intervals between renewal information requests: the minimum, the interval after a failure,
+/// and the maximum.
 const ASKED_AFTER: [Duration; 3] = [Duration::from_secs(60), Duration::from_secs(3_600), Duration::from_secs(12 * 3_600)];
 
-/// Why a try failed after which another account is made.
-pub(super) const FORGOTTEN: &str = "the authority no longer knows the cluster's account";
+/// The error message of an attempt after which a new account is created.
+pub(super) const FORGOTTEN: &str = "the cluster's account no longer exists on the ACME server";
 
 struct Way(reqwest::Client);
 
@@ -54,22 +55,22 @@ impl HttpClient for Way {
     }
 }
 
-/// Looks whether an authority answers.
+/// Checks that the ACME server responds.
 ///
 /// # Errors
-/// What came in the place of an answer.
+/// Returns the connection error or the HTTP error status.
 pub(crate) async fn reach(issuer: &Issuer) -> Result<(), String> {
     let answer = Way::to(issuer)?.0.get(&issuer.directory).timeout(GLANCE).send().await;
     answer.and_then(reqwest::Response::error_for_status).map(drop).map_err(|error| causes(&error))
 }
 
-/// The cluster's account, made when it is first needed.
+/// Returns the cluster's ACME account, and creates it on first use.
 pub(super) async fn account(core: &Core, issuer: &Issuer) -> Result<Account, Failed> {
     let builder = Account::builder_with_http(Box::new(Way::to(issuer).map_err(Failed::passing)?));
     let turn = if issuer.account.is_none() { Some(core.enrolments.lock().await) } else { None };
     let view = core.raft.view();
     let is_same = |now: &Issuer| now.directory == issuer.directory;
-    let issuer = certificates::issuers(&view).into_iter().find(is_same).ok_or_else(|| Failed::passing("another authority was set"))?;
+    let issuer = certificates::issuers(&view).into_iter().find(is_same).ok_or_else(|| Failed::passing("the certificate issuer was changed"))?;
     if let Some(account) = &issuer.account {
         drop(turn);
         return Ok(builder.from_credentials(serde_json::from_slice(account.bytes()).map_err(Failed::passing)?).await?);
@@ -84,7 +85,7 @@ pub(super) async fn account(core: &Core, issuer: &Issuer) -> Result<Account, Fai
     Ok(account)
 }
 
-/// Gives the account up, unless there is another one already.
+/// Discards the stored account, unless the issuer or its account has changed in the meantime.
 pub(super) async fn forget(core: &Core, issuer: &Issuer) -> Result<(), ApiError> {
     let view = core.raft.view();
     let Some(known) = view.named_by_name(NamedKind::Issuer, issuer.name()).filter(|known| known.content.issuer() == Some(issuer)) else {
@@ -97,10 +98,11 @@ pub(super) async fn forget(core: &Core, issuer: &Issuer) -> Result<(), ApiError>
 fn binding(issuer: &Issuer) -> Result<Option<ExternalAccountKey>, Failed> {
     let Some((id, key)) = &issuer.binding else { return Ok(None) };
     let key = BASE64_URL_SAFE_NO_PAD.decode(String::from_utf8_lossy(key.bytes()).trim().trim_end_matches('='));
-    Ok(Some(ExternalAccountKey::new(id.clone(), &key.map_err(|_| Failed::passing("the key of --eab-key-file is not in base64url"))?)))
+    Ok(Some(ExternalAccountKey::new(id.clone(), &key.map_err(|_| Failed::passing("the key in --eab-key-file is not valid base64url"))?)))
 }
 
-/// Asks when a certificate is to be renewed, and takes note of that and of when to ask again (RFC 9773).
+/// Requests a certificate's suggested renewal window (RFC 9773), and records the renewal time and
+/// when to request it again.
 pub(super) async fn advise(core: &Core, issued: &mut Issued) {
     let Some(mut renewal) = issued.renewal.clone() else { return };
     let [least, after_failure, most] = ASKED_AFTER;
@@ -129,7 +131,7 @@ impl From<Error> for Failed {
             }
             Error::Api(problem) => {
                 let kind = problem.r#type.unwrap_or_default();
-                let why = format!("the authority says: {}", problem.detail.as_ref().unwrap_or(&kind));
+                let why = format!("the ACME server returned an error: {}", problem.detail.as_ref().unwrap_or(&kind));
                 let fault = match kind.rsplit(':').next() {
                     _ if problem.status >= Some(500) => Fault::Passing,
                     Some("badNonce" | "serverInternal") => Fault::Passing,
@@ -139,16 +141,16 @@ impl From<Error> for Failed {
                 Self(fault, why)
             }
             Error::Other(cause) if cause.is::<reqwest::Error>() => {
-                Self::passing(format!("the authority does not answer: {}", causes(&*cause)))
+                Self::passing(format!("the ACME server did not respond: {}", causes(&*cause)))
             }
-            // A page of whatever stands before an authority that is away.
-            Error::Json(_) | Error::Str(_) => Self::passing(format!("the authority's answer cannot be read: {error}")),
-            other => Self::refused(format!("the authority's answer cannot be used: {other}")),
+            // This is usually the error page of a proxy in front of an ACME server that is down.
+            Error::Json(_) | Error::Str(_) => Self::passing(format!("failed to parse the ACME server's response: {error}")),
+            other => Self::refused(format!("unexpected response from the ACME server: {other}")),
         }
     }
 }
 
-/// What failed, and the cause at the bottom of it.
+/// Formats an error together with its root cause.
 fn causes(error: &dyn std::error::Error) -> String {
     std::iter::successors(error.source(), |cause| cause.source())
         .last()

@@ -1,4 +1,5 @@
-//! Reads a certificate with its key, whoever brings it. What passes here every router can serve.
+//! Parses and validates a certificate chain and its key, whether issued over ACME or imported.
+//! Every router can serve a certificate that passes.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -11,33 +12,33 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use x509_parser::prelude::{GeneralName, X509Certificate};
 
-/// Bytes of a chain with its key.
-const BYTES: usize = 64 << 10;
-/// How far an authority's clock may be ahead.
+/// The maximum size of a chain and its key.
+const MAX_BUNDLE_BYTES: usize = 64 << 10;
+/// How far the issuing CA's clock may be ahead of ours.
 const SKEW: Duration = Duration::from_secs(300);
 
-/// Both are PEM. `key` is empty where the chain's file has it.
+/// Parses and validates a PEM chain and key. `key` may be empty if `chain` contains the key.
 ///
 /// # Errors
-/// Why no client would take it.
+/// Returns the reason why clients would reject the certificate.
 pub(crate) fn read(chain: &str, key: &str, now: Timestamp) -> Result<Issued, String> {
     let bundle = format!("{}\n{key}", chain.trim_end()).into_bytes();
-    if bundle.len() > BYTES {
-        return Err(format!("it has more than {BYTES} bytes"));
+    if bundle.len() > MAX_BUNDLE_BYTES {
+        return Err(format!("it is larger than {MAX_BUNDLE_BYTES} bytes"));
     }
-    let chain: Vec<_> = CertificateDer::pem_slice_iter(&bundle).collect::<Result<_, _>>().map_err(|_| "it is not in PEM")?;
-    let first = chain.first().ok_or("it has no part that begins with BEGIN CERTIFICATE")?;
-    let (_, leaf) = x509_parser::parse_x509_certificate(first).map_err(|error| format!("it cannot be read: {error}"))?;
-    let key = PrivateKeyDer::from_pem_slice(&bundle).map_err(|_| "there is no private key in PEM, or it has a password")?;
+    let chain: Vec<_> = CertificateDer::pem_slice_iter(&bundle).collect::<Result<_, _>>().map_err(|_| "it is not valid PEM")?;
+    let first = chain.first().ok_or("it has no BEGIN CERTIFICATE block")?;
+    let (_, leaf) = x509_parser::parse_x509_certificate(first).map_err(|error| format!("it cannot be parsed: {error}"))?;
+    let key = PrivateKeyDer::from_pem_slice(&bundle).map_err(|_| "there is no private key in PEM format, or the key is password-protected")?;
     let paired = CertifiedKey::from_der(chain.clone(), key, &rustls::crypto::aws_lc_rs::default_provider());
-    paired.map_err(|error| format!("the key is not that of the chain's first certificate, or too weak ({error})"))?;
+    paired.map_err(|error| format!("the key does not match the first certificate in the chain, or is too weak ({error})"))?;
     let (life, names) = (leaf.validity(), names(&leaf));
     let until = moment(life.not_after.timestamp());
     if until <= now || moment(life.not_before.timestamp()) > now.plus(SKEW) {
-        return Err(format!("it is valid from {} to {}, and not now", life.not_before, life.not_after));
+        return Err(format!("it is not currently valid: its validity period is {} to {}", life.not_before, life.not_after));
     }
     if names.is_empty() {
-        return Err("it has no subjectAltName, and clients look at nothing else".to_owned());
+        return Err("it has no subjectAltName, which clients require".to_owned());
     }
     let signer = leaf.issuer().iter_common_name().find_map(|name| name.as_str().ok()).map_or_else(|| leaf.issuer().to_string(), Into::into);
     Ok(Issued { bundle: bundle.into(), names, signer, since: now, until, renewal: None })
@@ -53,7 +54,7 @@ fn names(leaf: &X509Certificate<'_>) -> Vec<String> {
     all.filter_map(name).collect()
 }
 
-/// What its authority knows it by.
+/// Returns the identifier by which the ACME server knows the certificate.
 pub(super) fn identifier(issued: &Issued) -> Option<CertificateIdentifier<'static>> {
     CertificateIdentifier::try_from(&CertificateDer::from_pem_slice(issued.bundle.bytes()).ok()?).ok()
 }
@@ -81,10 +82,10 @@ mod tests {
         assert_eq!(read(&good, &own, now).unwrap().names, ["*.shop.example", "10.0.0.1"]);
         assert!(read(&format!("{own}{good}"), "", now).is_ok());
         for (chain, key, why) in [
-            (made(&["a"], 2028), own.clone(), "not now"),
-            (made(&["a"], 2031), own.clone(), "not now"),
+            (made(&["a"], 2028), own.clone(), "not currently valid"),
+            (made(&["a"], 2031), own.clone(), "not currently valid"),
             (made(&[], 2030), own.clone(), "subjectAltName"),
-            (good.clone(), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem(), "not that of"),
+            (good.clone(), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem(), "does not match"),
             (good, String::new(), "no private key"),
             ("hello".to_owned(), own, "BEGIN CERTIFICATE"),
         ] {

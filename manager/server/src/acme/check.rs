@@ -1,4 +1,5 @@
-//! Looks where a name leads before an authority does. A name that is mistyped, or whose DNS is not set yet, then costs none of its limits.
+//! Checks where a name resolves before a certificate is ordered. A mistyped name, or one whose DNS
+//! record is not set yet, then does not count against the ACME server's rate limits.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -16,27 +17,28 @@ use tokio::net::lookup_host;
 use crate::core::Core;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Last parts of names that no public authority signs.
+/// Top-level domains that no public CA issues certificates for.
 const PRIVATE: [&str; 8] = ["localhost", "local", "internal", "lan", "test", "example", "invalid", "arpa"];
 const REDIRECTS: usize = 10;
-const SKIP: &str = "if the name is right, skip this check with --no-check of `cluster certificate issuer set`";
-const OWN_WAYS: &str = "bring a certificate with `cluster certificate import`, or name an authority with `cluster certificate issuer set`";
+const SKIP_HINT: &str = "if the name is correct, skip this check with the --no-check flag of `cluster certificate issuer set`";
+const ALTERNATIVES_HINT: &str = "import a certificate with `cluster certificate import`, or configure another ACME server with `cluster certificate issuer set`";
 
-/// Whether an order can come to something; else why not. For a renewal one address is enough: a host that is down must not let a certificate end.
+/// Checks that an order can succeed, and returns the reason if it cannot. For a renewal, one
+/// correct address is enough, so that a host that is down does not cause a certificate to expire.
 pub(super) async fn is_worth_asking(core: &Core, name: &str, issuer: &Issuer, proof: Proof, is_renewal: bool) -> Result<(), String> {
     let is_public = issuer.directory == Issuer::USUAL;
     if is_public && name.rsplit_once('.').is_none_or(|(_, last)| PRIVATE.contains(&last)) {
-        return Err(format!("Let's Encrypt signs no name like {name}: {OWN_WAYS}"));
+        return Err(format!("Let's Encrypt does not issue certificates for names like {name}: {ALTERNATIVES_HINT}"));
     }
     if proof == Proof::Dns && issuer.dns_program.is_none() {
-        return Err("a wildcard is proved in DNS: see --dns-program of `cluster certificate issuer set`".to_owned());
+        return Err("a wildcard name requires a DNS challenge: see --dns-program of `cluster certificate issuer set`".to_owned());
     }
     if proof == Proof::Dns || issuer.skips_check {
         return Ok(());
     }
     let found = lookup_host((name, Scheme::Http.port())).await;
     let addresses: BTreeSet<SocketAddr> =
-        found.map_err(|_| format!("DNS has no address for {name}: let it lead to this cluster's hosts"))?.collect();
+        found.map_err(|_| format!("{name} has no DNS address record: point it to this cluster's hosts"))?.collect();
     let (view, hosts_file) = (core.raft.view(), tokio::fs::read_to_string("/etc/hosts").await.unwrap_or_default());
     let examine = async |address: SocketAddr| {
         let finding = if is_listed(&hosts_file, name, address.ip()) {
@@ -53,16 +55,17 @@ pub(super) async fn is_worth_asking(core: &Core, name: &str, issuer: &Issuer, pr
     verdict(name, &join_all(addresses.into_iter().map(examine)).await, is_renewal)
 }
 
-/// What is at one address of a name.
+/// The result of checking one address of a name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Finding {
     /// A host of this cluster, or a proxy in front of one.
     Ours,
     /// Another server responds there, or a host refuses the connection.
     Foreign,
-    /// A public certificate authority cannot reach it.
+    /// A public CA cannot reach the address.
     Private,
-    /// This host cannot tell: it has no route there, or the address is from its own hosts file and the authority sees another one.
+    /// The result is inconclusive: this host has no route to the address, or the address comes from
+    /// its hosts file and the ACME server resolves another one.
     Unknown,
 }
 
@@ -72,12 +75,13 @@ fn verdict(name: &str, findings: &[(IpAddr, Finding)], is_renewal: bool) -> Resu
     }
     findings.iter().try_for_each(|(address, finding)| match finding {
         Finding::Ours | Finding::Unknown => Ok(()),
-        Finding::Foreign => Err(format!("{name} leads to {address}, which is none of this cluster's hosts; {SKIP}")),
-        Finding::Private => Err(format!("{name} leads to {address}, which Let's Encrypt cannot reach: {OWN_WAYS}; {SKIP}")),
+        Finding::Foreign => Err(format!("{name} resolves to {address}, which is not a host of this cluster; {SKIP_HINT}")),
+        Finding::Private => Err(format!("{name} resolves to {address}, which Let's Encrypt cannot reach: {ALTERNATIVES_HINT}; {SKIP_HINT}")),
     })
 }
 
-/// Whether a hosts file gives `name` this address. Cloud images list the host's own name there, with a loopback or private address.
+/// Whether a hosts file gives `name` this address. Cloud images list the host's own name there,
+/// with a loopback or private address.
 fn is_listed(hosts_file: &str, name: &str, address: IpAddr) -> bool {
     hosts_file.lines().any(|line| {
         let mut fields = line.split('#').next().unwrap_or_default().split_whitespace();
@@ -93,7 +97,8 @@ fn is_host(view: &View, address: IpAddr) -> bool {
     view.nodes().any(|node| node.spec.routes() && node.description.data_address.is_some_and(|own| own == address))
 }
 
-/// Requests the cluster's own token from an address, as an authority requests a challenge. A node responds with its id.
+/// Requests the cluster's own token from an address, in the way that an ACME server requests an
+/// HTTP challenge. A node responds with its id.
 async fn probe(view: &View, name: &str, address: SocketAddr) -> Finding {
     match responder(name, address).await {
         Ok(node) if node.is_some_and(|node| view.node(node).is_some()) => Finding::Ours,
@@ -103,13 +108,14 @@ async fn probe(view: &View, name: &str, address: SocketAddr) -> Finding {
 }
 
 async fn responder(name: &str, address: SocketAddr) -> reqwest::Result<Option<NodeId>> {
-    // Let's Encrypt follows ten redirects to ports 80 and 443, and does not verify the certificates on the way. Nothing secret is sent.
+    // Like Let's Encrypt, follow up to ten redirects to ports 80 and 443 without verifying
+    // certificates. The request contains no secrets.
     let redirects = Policy::custom(|attempt| match attempt.url().port_or_known_default() {
         Some(80 | 443) if attempt.previous().len() <= REDIRECTS => attempt.follow(),
         _ => attempt.stop(),
     });
     let client = reqwest::Client::builder().tls_certs_only([]).tls_danger_accept_invalid_certs(true).no_proxy();
-    // Port 0 stands for the port of each URL.
+    // Port 0 makes the client use the port of each URL.
     let client = client.resolve(name, SocketAddr::new(address.ip(), 0)).redirect(redirects).timeout(TIMEOUT).build()?;
     let host = if name.contains(':') { format!("[{name}]") } else { name.to_owned() };
     let body = client.get(format!("http://{host}{CHALLENGE_PATH}{OWN_TOKEN}")).send().await?.chunk().await?;

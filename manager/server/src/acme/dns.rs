@@ -1,15 +1,16 @@
-//! Records in DNS, set by a program of the operator's. It is called as lego calls its own, `PROGRAM present|cleanup NAME VALUE`, and ends when the
-//! record can be seen.
+//! Sets DNS challenge records through a program that the operator provides. It is called like
+//! lego's exec provider, as `PROGRAM present|cleanup NAME VALUE`, and must exit once the record is
+//! visible.
 
 use std::process::Stdio;
 use std::time::Duration;
 
 use tokio::process::Command;
 
-/// Some providers take minutes to show a record.
+/// The timeout of the program. Some DNS providers take minutes to publish a record.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// A record that is set.
+/// A DNS challenge record that has been created.
 pub(super) struct Record<'a> {
     program: &'a str,
     name: String,
@@ -22,22 +23,23 @@ impl<'a> Record<'a> {
         record.run("present").await.map(|()| record)
     }
 
-    /// A record that stays does no harm.
+    /// Removes the record. A failure is only logged, because a leftover record is harmless.
     pub(super) async fn clean_up(self) {
         if let Err(why) = self.run("cleanup").await {
-            tracing::warn!(record = self.name, why, "a record stays in DNS");
+            tracing::warn!(record = self.name, why, "failed to remove a DNS challenge record");
         }
     }
 
-    /// What it prints may hold its keys: that goes to the daemon's log, and not to all who may read the cluster's state.
+    /// Runs the program. Its output may contain credentials, so it goes to the daemon's log and not
+    /// into the cluster state, which more users can read.
     async fn run(&self, verb: &str) -> Result<(), String> {
         let mut command = Command::new(self.program);
         command.args([verb, &self.name, &self.value]).stdin(Stdio::null()).kill_on_drop(true);
         let how = match tokio::time::timeout(PATIENCE, command.status()).await {
             Ok(Ok(status)) if status.success() => return Ok(()),
-            Ok(Ok(status)) => format!("{status}; the daemon's log has its words"),
+            Ok(Ok(status)) => format!("{status}; see the daemon's log for its output"),
             Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("it did not end within {} s", PATIENCE.as_secs()),
+            Err(_) => format!("it did not exit within {} s", PATIENCE.as_secs()),
         };
         Err(format!("`{} {verb}` failed on the leader's host: {how}", self.program))
     }

@@ -1,4 +1,5 @@
-//! One order from its beginning, or from where the last leader left it, to its certificate (RFC 8555).
+//! Runs one ACME order (RFC 8555) until its certificate is issued, either from the start or from
+//! where the previous leader stopped.
 
 use std::time::Duration;
 
@@ -12,14 +13,16 @@ use tokio::time::{Instant, sleep};
 
 use super::{Case, Failed, authority, bundle, check, dns};
 
-/// Between two questions whether the authority, or the hosts, are ready: at first, and at last.
+/// The initial and maximum intervals for polling the ACME server. The nodes are polled at the
+/// initial interval.
 const SOON: Duration = Duration::from_millis(100);
 const LATER: Duration = Duration::from_secs(5);
-/// How long the authority may take for one step, in one try.
+/// How long the ACME server may take for one step of an attempt.
 const STEP: Duration = Duration::from_secs(120);
-/// How long hosts are waited for. One that never says yes must not keep all others from their certificates.
+/// How long to wait for all nodes to receive a challenge response. One node that never acknowledges
+/// it must not block the certificate.
 const HOSTS: Duration = Duration::from_secs(30);
-/// Bytes of the answer to a challenge: it goes to every node.
+/// The maximum size of a challenge response. It is limited because it is sent to every node.
 const ANSWER: usize = 256;
 
 impl Case<'_> {
@@ -31,7 +34,8 @@ impl Case<'_> {
                 .await
                 .map_err(Failed::passing)?;
         }
-        // A leader that cannot write, as with a full disk, would lose each order that it places.
+        // Check that the log is writable first. A leader that cannot write, for example because its
+        // disk is full, would lose every order that it places.
         self.core.unique_index().await?;
         let account = authority::account(self.core, issuer).await?;
         let (mut order, kept) = match kept {
@@ -50,7 +54,7 @@ impl Case<'_> {
             return Err(refusal(account.order(kept.url).await?).await);
         }
         let chain = order.certificate().await?.unwrap_or_default();
-        self.accept(&chain, &key, issuer).map_err(|why| Failed::refused(format!("what the authority sent cannot be served: {why}")))
+        self.accept(&chain, &key, issuer).map_err(|why| Failed::refused(format!("the certificate from the ACME server is not usable: {why}")))
     }
 
     async fn place(&mut self, account: &Account, issuer: &Issuer) -> Result<(Order, Kept), Failed> {
@@ -58,7 +62,8 @@ impl Case<'_> {
         let plain = || issuer.profile.iter().fold(NewOrder::new(&names), |order, profile| order.profile(profile));
         let is_theirs =
             |issued: &&Issued| issued.renewal.as_ref().is_some_and(|it| it.directory == issuer.directory && it.ask_at.is_some());
-        // An order that names what it replaces counts against no limit. Some authorities refuse the name, and some take no note of it.
+        // An order that identifies the certificate it replaces is exempt from rate limits. Some
+        // ACME servers reject that field, and some ignore it.
         let replaced = self.certificate.issued.as_ref().filter(is_theirs).and_then(bundle::identifier);
         let order = match account.new_order(&replaced.iter().cloned().fold(plain(), NewOrder::replaces)).await.map_err(Failed::from) {
             Err(Failed(Fault::Refused, _)) if replaced.is_some() => account.new_order(&plain()).await?,
@@ -72,13 +77,14 @@ impl Case<'_> {
         Ok((order, kept))
     }
 
-    /// Shows that the name is ours, and waits for the authority's word.
+    /// Completes the challenge that proves control of the name, and waits for the ACME server's
+    /// validation.
     async fn prove(&mut self, order: &mut Order, issuer: &Issuer, proof: Proof) -> Result<(), Failed> {
         let (mut authorizations, mut record) = (order.authorizations(), None);
         let mut told = Ok(());
         if let Some(mut open) = authorizations.next().await.transpose()?.filter(|it| it.status == AuthorizationStatus::Pending) {
             let offered = open.challenge(kind(proof));
-            let mut challenge = offered.ok_or_else(|| Failed::refused(format!("the authority does not offer {}", proof.word())))?;
+            let mut challenge = offered.ok_or_else(|| Failed::refused(format!("the ACME server does not offer the {} challenge", proof.word())))?;
             let answer = challenge.key_authorization();
             match issuer.dns_program.as_deref().filter(|_| proof == Proof::Dns) {
                 Some(program) => {
@@ -100,14 +106,16 @@ impl Case<'_> {
         judged
     }
 
-    /// Brings an answer to every host: the authority may ask any of them.
+    /// Distributes a challenge response to all nodes, because the ACME server may contact any of
+    /// them.
     async fn spread(&mut self, answer: &str) -> Result<(), Failed> {
         let order = self.certificate.order.as_mut().filter(|_| answer.len() <= ANSWER);
-        order.ok_or_else(|| Failed::refused("the authority's token is too long"))?.answer = Some(answer.to_owned());
+        order.ok_or_else(|| Failed::refused("the ACME server's challenge token is too long"))?.answer = Some(answer.to_owned());
         let (version, begun) = (self.save().await?, Instant::now());
         let slowest = || drain::slowest(&self.core.raft.view(), &self.core.sessions.progress());
         while slowest().is_some_and(|slowest| slowest < version) && begun.elapsed() < HOSTS {
-            // A host whose view stays the same has the version once its session has looked.
+            // If a node's view is unchanged, the node counts as having this version once its
+            // session has re-evaluated the view.
             let behind = self.core.sessions.progress().into_iter().filter(|(_, applied)| *applied < version);
             self.core.sessions.wake(behind.map(|(node, _)| node));
             sleep(SOON).await;
@@ -118,7 +126,7 @@ impl Case<'_> {
     fn accept(&self, chain: &str, key: &str, issuer: &Issuer) -> Result<Issued, String> {
         let issued = bundle::read(chain, key, self.core.clock.wall())?;
         if issued.names != [self.name.as_str()] {
-            return Err(format!("it is for {}", issued.names.join(", ")));
+            return Err(format!("it was issued for {}", issued.names.join(", ")));
         }
         let renewal =
             Renewal { directory: issuer.directory.clone(), at: certificates::renew_at(&issued, None), ask_at: Some(issued.since) };
@@ -140,13 +148,14 @@ fn request(name: &str, key: &str) -> Result<Vec<u8>, rcgen::Error> {
     Ok(params.serialize_request(&KeyPair::from_pem(key)?)?.der().to_vec())
 }
 
-/// Waits until an order has another status.
+/// Polls an order until it leaves `status`.
 async fn outlast(order: &mut Order, status: OrderStatus) -> Result<(), Failed> {
     let begun = Instant::now();
     while order.state().status == status {
         if begun.elapsed() > STEP {
-            // Some leave an order pending whose proof has failed. One that is being signed is worth waiting for.
-            let why = format!("the authority has not decided within {} s", STEP.as_secs());
+            // Some ACME servers leave an order pending after its challenge has failed. An order
+            // that is being processed is worth resuming later.
+            let why = format!("the ACME server did not advance the order within {} s", STEP.as_secs());
             return Err(if status == OrderStatus::Pending { Failed::refused(why) } else { Failed::passing(why) });
         }
         sleep((begun.elapsed() / 2).clamp(SOON, LATER)).await;
@@ -155,13 +164,14 @@ async fn outlast(order: &mut Order, status: OrderStatus) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Why an order is invalid: its challenge knows best.
+/// Returns the reason why an order is invalid. The challenge's error is preferred, because it is
+/// more specific.
 async fn refusal(mut order: Order) -> Failed {
     let of_order = order.state().error.clone();
     let of_proof =
         order.authorizations().next().await.and_then(|it| it.ok()?.challenges.iter().find_map(|challenge| challenge.error.clone()));
     Failed::refused(format!(
-        "the authority says: {}",
+        "the ACME server returned an error: {}",
         of_proof.or(of_order).and_then(|it| it.detail).as_deref().unwrap_or("the order is invalid")
     ))
 }

@@ -1,5 +1,6 @@
-//! Issues a node's certificate. The subject, names, uses and dates are the cluster's to give; a request brings only its public key
-//! (failures H10).
+//! Issues node certificates. The cluster sets the subject, alternative names, key usages and
+//! validity period. Only the public key comes from the signing request, so a node cannot request
+//! another identity or role.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -18,35 +19,38 @@ use x509_parser::prelude::FromDer;
 use super::CaError;
 use super::root::issuer;
 
-/// Certificates begin an hour in the past, for clocks that are a little off (failures C10).
+/// Certificates are backdated by one hour to tolerate clock skew.
 pub(super) const BACKDATE: Duration = Duration::from_secs(3_600);
-/// Largest request that is looked at, in bytes; one with a P-256 key has about 400.
-const REQUEST_BYTES: usize = 16 << 10;
+/// The maximum size of a signing request. One with a P-256 key is about 400 bytes.
+const MAX_REQUEST_BYTES: usize = 16 << 10;
 
-/// What a certificate says of its node.
+/// The content of a node certificate.
 #[derive(Debug, Clone, Copy)]
 pub struct NodeCertificate {
-    /// Organisation.
+    /// The cluster id, used as the organization.
     pub cluster: ClusterId,
-    /// Common name, and a DNS name.
+    /// The node id, used as the common name and as a DNS name.
     pub node: NodeId,
-    /// Organisational unit; a manager also gets the DNS name `manager.cluster` that clients ask for.
+    /// The role, used as the organizational unit. A manager also gets the DNS name
+    /// `manager.cluster`, which clients verify.
     pub role: Role,
-    /// The state that says so. Its serial number names it.
+    /// The state version that the certificate is based on. It is encoded in the serial number.
     pub edition: Edition,
-    /// When it is made, by the wall clock.
+    /// The wall-clock time of issuance.
     pub now: Timestamp,
-    /// From `now` to its end.
+    /// The time from `now` until the certificate expires.
     pub lifetime: Duration,
-    /// Where the node is, as whoever lets it in sees it: docker knows a registry by its address.
+    /// The node's IP address as seen by the issuing manager. It is included because Docker
+    /// addresses a registry by IP address.
     pub address: Option<IpAddr>,
 }
 
 impl NodeCertificate {
-    /// Signs it for the public key of `request_pem` (PKCS #10): the certificate in PEM.
+    /// Signs a certificate for the public key in `request_pem` (PKCS #10), and returns it as PEM.
     ///
     /// # Errors
-    /// When the request cannot be read, does not prove that it has the key, or has a key other than P-256; or when the root is broken.
+    /// Fails if the request cannot be parsed, has an invalid signature or does not use a P-256 key,
+    /// or if the root is unusable.
     pub fn issue(&self, root: &CaRoot, request_pem: &str) -> Result<String, CaError> {
         let key = requested_key(request_pem)?;
         let certificate = self.params()?.signed_by(&key, &issuer(root)?).map_err(|error| CaError::Root(error.to_string()))?;
@@ -91,10 +95,11 @@ impl NodeCertificate {
     }
 }
 
-/// A new P-256 key and a request for it: both PEM, the key PKCS #8. For a node that joins, and for the first one.
+/// Generates a P-256 key (PKCS #8) and a signing request for it, both as PEM. Used for the first
+/// node and for joining nodes.
 ///
 /// # Errors
-/// When the machine's random source fails.
+/// Fails if the system's random number generator fails.
 pub fn key_and_request() -> Result<(String, String), CaError> {
     let failed = |error: rcgen::Error| CaError::Request(error.to_string());
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed)?;
@@ -104,16 +109,17 @@ pub fn key_and_request() -> Result<(String, String), CaError> {
     Ok((key.serialize_pem(), request.pem().map_err(failed)?))
 }
 
-/// The public key of a request whose signature shows that the sender has the private one.
+/// Returns the public key of a signing request, after verifying the signature that proves
+/// possession of the private key.
 pub(super) fn requested_key(request_pem: &str) -> Result<SubjectPublicKeyInfo, CaError> {
-    if request_pem.len() > REQUEST_BYTES {
-        return Err(CaError::Request(format!("it is larger than {REQUEST_BYTES} bytes")));
+    if request_pem.len() > MAX_REQUEST_BYTES {
+        return Err(CaError::Request(format!("it is larger than {MAX_REQUEST_BYTES} bytes")));
     }
     let (pem, _) = Pem::read(std::io::Cursor::new(request_pem)).map_err(|error| CaError::Request(error.to_string()))?;
     key_of(&pem.contents)
 }
 
-/// [`requested_key`] of a request in DER.
+/// Like [`requested_key`], but for a DER-encoded request.
 fn key_of(request: &[u8]) -> Result<SubjectPublicKeyInfo, CaError> {
     let invalid = |error: &dyn std::fmt::Display| CaError::Request(error.to_string());
     let (_, request) = X509CertificationRequest::from_der(request).map_err(|error| invalid(&error))?;
@@ -125,10 +131,10 @@ fn key_of(request: &[u8]) -> Result<SubjectPublicKeyInfo, CaError> {
     Ok(key)
 }
 
-/// A stamp as X.509 wants it.
+/// Converts a timestamp to an X.509 time.
 pub(super) fn moment(at: Timestamp) -> Result<OffsetDateTime, CaError> {
     let seconds = i64::try_from(at.0 / 1000).unwrap_or(i64::MAX);
-    OffsetDateTime::from_unix_timestamp(seconds).map_err(|_| CaError::Root(format!("the clock's time {} ms is out of range", at.0)))
+    OffsetDateTime::from_unix_timestamp(seconds).map_err(|_| CaError::Root(format!("the system time {} ms is out of range", at.0)))
 }
 
 #[cfg(test)]

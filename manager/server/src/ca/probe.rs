@@ -1,7 +1,9 @@
-//! Probes a node that wants to join, before it gets a certificate. Nothing of the state changes.
+//! Probes the network of a joining node before it gets a certificate. Probing does not change the
+//! state.
 //!
-//! It makes this manager send datagrams, so it is for holders of a join token alone, a few at a time, and they go to nobody but the caller.
-//! The manager that the node talks to answers for itself: it is that host's firewall and interface that count.
+//! A probe makes this manager send datagrams. It therefore requires a join token, is limited in
+//! concurrency, and only ever targets the caller's own address. The request is not forwarded to the
+//! leader, because the firewall and interface of the contacted manager are the ones being tested.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -15,14 +17,14 @@ use super::service::admitted;
 use crate::core::{Core, in_cluster};
 use crate::prober::{Heard, Probe, Prober};
 
-/// Nodes that are probed at once.
+/// The maximum number of nodes that are probed concurrently.
 const AT_ONCE: usize = 16;
-/// How long one more waits.
+/// How long a probe waits for a free slot.
 const WAIT: Duration = Duration::from_secs(2);
-/// A manager that does not lead hears of a new token within this time.
+/// The time allowed for a new join token to reach a follower.
 const LAG: Duration = Duration::from_millis(500);
 
-/// What probes, and how many may at once.
+/// Handles probe requests and limits their concurrency.
 #[derive(Clone)]
 pub(crate) struct Probes {
     prober: Option<Arc<dyn Prober>>,
@@ -34,7 +36,7 @@ impl Probes {
         Self { prober, turns: Arc::new(Semaphore::new(AT_ONCE)) }
     }
 
-    /// Answers a request that came from `caller`.
+    /// Handles a probe request from `caller`.
     pub(super) async fn answer(
         &self,
         core: &Core,
@@ -52,7 +54,8 @@ impl Probes {
         Ok(answer)
     }
 
-    /// Fills in where this manager stands, and what arrived when there is a nonce.
+    /// Fills in this manager's address and MTU. If the request has a nonce, also exchanges
+    /// datagrams and reports which ones arrived.
     async fn probe(
         &self,
         port: u16,
@@ -60,18 +63,18 @@ impl Probes {
         request: &pb::ProbeRequest,
         answer: &mut pb::ProbeResponse,
     ) -> Result<(), Stop> {
-        let unable = |reason: String| Stop::Unchecked(format!("the manager cannot probe: {reason}"));
-        let prober = self.prober.as_ref().ok_or_else(|| Stop::Unchecked("the manager takes part in no overlay".to_owned()))?;
+        let unable = |reason: String| Stop::Unchecked(format!("the manager cannot run the probe: {reason}"));
+        let prober = self.prober.as_ref().ok_or_else(|| Stop::Unchecked("the manager is not part of an overlay network".to_owned()))?;
         let peer = peer(caller, &request.address).map_err(Stop::Unchecked)?;
         let stand = prober.stand().await.map_err(unable)?;
         (answer.address, answer.mtu) = (stand.address.to_string(), stand.mtu);
         if request.nonce.is_empty() {
             return Ok(());
         }
-        let wrong = |_| Stop::Refused(FieldError::new("nonce", "must have 16 bytes").into());
+        let wrong = |_| Stop::Refused(FieldError::new("nonce", "must be 16 bytes long").into());
         let nonce = request.nonce.as_slice().try_into().map_err(wrong)?;
         let Ok(Ok(turn)) = tokio::time::timeout(WAIT, Arc::clone(&self.turns).acquire_owned()).await else {
-            return Err(Stop::Unchecked("the manager checks too many other nodes just now".to_owned()));
+            return Err(Stop::Unchecked("the manager is busy probing other nodes".to_owned()));
         };
         let Heard { small, full, trouble } = prober.exchange(Probe { peer, port, nonce, turn }).await.map_err(unable)?;
         (answer.small_arrived, answer.full_arrived, answer.trouble) = (small, full, trouble.unwrap_or_default());
@@ -79,14 +82,15 @@ impl Probes {
     }
 }
 
-/// Why there is no probe.
+/// The reason why a probe did not run.
 enum Stop {
-    /// It cannot be; the node may join all the same.
+    /// The probe is not possible, but the node may still join.
     Unchecked(String),
     Refused(ApiError),
 }
 
-/// Refuses whom `Issue` refuses. This manager may not lead, and not have heard of a new token yet.
+/// Applies the same token check as `Issue`. A follower retries once, because it may not have
+/// received a new token yet.
 async fn check_token(core: &Core, request: &pb::ProbeRequest) -> Result<(), ApiError> {
     let check = || admitted(core, &core.raft.view(), &request.token, &request.address);
     let mut checked = check();
@@ -97,12 +101,13 @@ async fn check_token(core: &Core, request: &pb::ProbeRequest) -> Result<(), ApiE
     checked.map(|_| ())
 }
 
-/// The caller's address, where the packets of the overlay shall go too; else why there is none.
+/// Returns the caller's address if it is also the node's overlay address. Otherwise returns the
+/// reason for skipping the probe.
 fn peer(caller: Option<IpAddr>, address: &str) -> Result<Ipv4Addr, String> {
     match caller.map(|caller| caller.to_canonical()) {
         Some(IpAddr::V4(caller)) if address.parse() == Ok(caller) => Ok(caller),
-        Some(caller) => Err(format!("this host comes from {caller} and will be reached at {address}")),
-        None => Err("the manager does not see where this host comes from".to_owned()),
+        Some(caller) => Err(format!("this host connects from {caller}, but advertises {address}")),
+        None => Err("the manager cannot determine this host's source address".to_owned()),
     }
 }
 

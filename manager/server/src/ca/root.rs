@@ -1,4 +1,4 @@
-//! Makes the root certificate of a new cluster, and its digest.
+//! Generates the root certificate of a new cluster, and computes its digest.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ use x509_parser::pem::Pem;
 use super::CaError;
 use super::certificate::{BACKDATE, moment};
 
-/// How long a root holds: 20 years, as swarm's.
+/// The validity period of the root certificate: 20 years, as in Swarm.
 const ROOT_LIFETIME: Duration = Duration::from_secs(20 * 365 * 86_400);
 
-/// A new root with a new P-256 key.
+/// Generates a root certificate with a new P-256 key.
 ///
 /// # Errors
-/// When the machine's random source fails.
+/// Fails if the system's random number generator fails.
 pub fn make_root(cluster: ClusterId, now: Timestamp) -> Result<CaRoot, CaError> {
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(root_error)?;
     let mut params = CertificateParams::default();
@@ -31,16 +31,16 @@ pub fn make_root(cluster: ClusterId, now: Timestamp) -> Result<CaRoot, CaError> 
     Ok(CaRoot { certificate: certificate.pem(), key: key.serialize_pem() })
 }
 
-/// SHA-256 of a PEM certificate's DER form: what join tokens pin.
+/// Returns the SHA-256 digest of a PEM certificate's DER encoding. Join tokens pin this digest.
 ///
 /// # Errors
-/// When the text is not a PEM certificate.
+/// Fails if the text is not a PEM certificate.
 pub fn digest(certificate_pem: &str) -> Result<[u8; 32], CaError> {
     let (pem, _) = Pem::read(std::io::Cursor::new(certificate_pem)).map_err(root_error)?;
     Ok(Sha256::digest(&pem.contents).into())
 }
 
-/// The root as a signer.
+/// Loads the root certificate and key for signing.
 pub(super) fn issuer(root: &CaRoot) -> Result<Issuer<'static, KeyPair>, CaError> {
     let key = KeyPair::from_pem(&root.key).map_err(root_error)?;
     Issuer::from_ca_cert_pem(&root.certificate, key).map_err(root_error)

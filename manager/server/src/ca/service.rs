@@ -1,4 +1,5 @@
-//! The CA's methods: the root for anyone, probes and a first certificate against a join token, a renewed one for a node that is known.
+//! The CA's gRPC service. Anyone can fetch the root certificate. Probes and a node's first
+//! certificate require a join token, and renewals require the certificate of a known node.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -50,19 +51,20 @@ impl Ca for CaService {
         self.core.term().ok_or_else(|| self.core.not_leading())?;
         let view = self.core.read_current().await?;
         let node = view.node(own.node).ok_or_else(ApiError::removed)?;
-        // The guard has asked the state that was here; this one has all that was written before the request.
+        // Authorization used the local state, which may be stale. Check again with this view, which
+        // includes all writes before the request.
         if own.is_outlived(node.status.certified) {
             return Err(ApiError::outlived().into());
         }
         if own.ended {
             let hostname = &node.description.hostname;
-            tracing::warn!(node = %node.id, hostname, "a node came back with a certificate that has ended: it gets a new one");
+            tracing::warn!(node = %node.id, hostname, "a node reconnected with an expired certificate; issuing a new one");
         }
         Ok(Response::new(self.core.certify(&view, node, &request.get_ref().csr_pem, from(&request))?))
     }
 }
 
-/// The address at the other end of the connection.
+/// Returns the IP address of the connection's peer.
 fn from<T>(request: &Request<T>) -> Option<IpAddr> {
     match request.extensions().get::<Peer>() {
         Some(Peer::Network { address, .. }) => Some(address.ip()),
@@ -70,22 +72,24 @@ fn from<T>(request: &Request<T>) -> Option<IpAddr> {
     }
 }
 
-/// The node at the other end of the connection. Nobody asks for another's certificate, managers included: a request is not passed on.
+/// Returns the identity of the connection's peer. A node can only renew its own certificate. Not
+/// even a manager can do so for another node, so renewals are never forwarded.
 fn own<T>(request: &Request<T>) -> Result<Identity, Status> {
     let shown = match request.extensions().get::<Peer>() {
         Some(Peer::Network { identity, .. }) => identity.clone(),
         Some(Peer::Socket) | None => None,
     };
-    let shown = shown.ok_or_else(|| Status::unauthenticated("renewal needs the old certificate"))?;
+    let shown = shown.ok_or_else(|| Status::unauthenticated("renewal requires the node's existing certificate"))?;
     if Caller::of(request)?.node != Some(shown.node) {
-        return Err(ApiError::denied("a certificate is renewed for the node that shows the old one, not in its name").into());
+        return Err(ApiError::denied("a certificate can only be renewed by the node that presents it, not on that node's behalf").into());
     }
     Ok(shown)
 }
 
-/// Lets a node in: makes its object, then its certificate.
+/// Admits a node: creates its node object, then issues its certificate.
 async fn issue(core: &Core, request: pb::IssueRequest, from: Option<IpAddr>) -> Result<pb::IssueResponse, ApiError> {
-    // A majority is asked for those alone who seem to have a right to it.
+    // Check the token against the local state first, so that only plausible callers can trigger a
+    // quorum read.
     admitted(core, &core.raft.view(), &request.token, &request.advertise_address)?;
     let id = node_id(&request.csr_pem)?;
     let view = core.read_current().await?;
@@ -93,9 +97,9 @@ async fn issue(core: &Core, request: pb::IssueRequest, from: Option<IpAddr>) -> 
     let node = new_node(id, role, &request)?;
     if !node.knows(view.format()) {
         let message =
-            format!("this host has version {} of cluster, which does not know all that this cluster uses", node.description.version);
+            format!("this host runs version {} of cluster, which does not support all features that this cluster uses", node.description.version);
         return Err(
-            ApiError::precondition(message).hint("install the version of the managers: `cluster version` on one of them says which")
+            ApiError::precondition(message).hint("install the same version as the managers; `cluster version` on a manager shows it")
         );
     }
     if view.was_removed(id) {
@@ -106,21 +110,22 @@ async fn issue(core: &Core, request: pb::IssueRequest, from: Option<IpAddr>) -> 
         None => core.propose(admission(id), vec![Change::Create(Object::Node(Arc::new(node)))]).await?,
     };
     let node = view.node(id).ok_or_else(departed)?;
-    tracing::info!(node = %id, ?role, hostname = node.description.hostname, "a node was let in");
+    tracing::info!(node = %id, ?role, hostname = node.description.hostname, "admitted a node");
     core.certify(&view, node, &request.csr_pem, from)
 }
 
-/// The role in which a token lets in the node with an address.
+/// Validates a join token and returns the role that it grants. `address` is only used for logging.
 pub(super) fn admitted(core: &Core, view: &View, token: &str, address: &str) -> Result<Role, ApiError> {
     let invalid = |message: String| ApiError::new(Kind::Denied, code::TOKEN, message);
     let wanted: JoinToken = token.parse().map_err(|error: cluster_types::token::InvalidToken| invalid(error.to_string()))?;
     token::check(in_cluster(view)?, &wanted, core.clock.wall()).map_err(|refused| {
-        tracing::warn!(%refused, address, "a node was not let in");
+        tracing::warn!(%refused, address, "rejected a join request");
         invalid(refused.to_string())
     })
 }
 
-/// The key decides the id: a request that is tried again, because its answer was lost, does not make a second node.
+/// Derives the node id from the public key, so that retrying after a lost response does not create
+/// a second node.
 fn node_id(request_pem: &str) -> Result<NodeId, ApiError> {
     let key = certificate::requested_key(request_pem).map_err(refused)?;
     let digest = Sha256::digest(rcgen::PublicKeyData::subject_public_key_info(&key));
@@ -128,13 +133,13 @@ fn node_id(request_pem: &str) -> Result<NodeId, ApiError> {
     Ok(NodeId::from_bits(first.iter().fold(0, |bits, byte| bits << 8 | u128::from(*byte))))
 }
 
-/// Creating a node is one request, however often it is tried again.
+/// Returns the idempotency key for creating a node, which is the same for every retry.
 fn admission(id: NodeId) -> Key {
     Key::hashed(&["Issue", &id.to_string()])
 }
 
 fn departed() -> ApiError {
-    ApiError::denied("this key belongs to a node that was removed: make a new key and join again")
+    ApiError::denied("this key belongs to a removed node; generate a new key and join again")
 }
 
 fn new_node(id: NodeId, role: Role, request: &pb::IssueRequest) -> Result<Node, ApiError> {
@@ -146,7 +151,7 @@ fn new_node(id: NodeId, role: Role, request: &pb::IssueRequest) -> Result<Node, 
         return Err(cluster_api::FieldError::new("advertise_address", reason).into());
     }
     let status = NodeStatus {
-        message: "it has joined but not come yet".to_owned(),
+        message: "joined, but has not connected yet".to_owned(),
         address: request.advertise_address.clone(),
         ..NodeStatus::default()
     };
@@ -155,7 +160,7 @@ fn new_node(id: NodeId, role: Role, request: &pb::IssueRequest) -> Result<Node, 
 }
 
 impl Core {
-    /// A certificate for a node in the role that it has now.
+    /// Issues a certificate for a node in its current role.
     fn certify(&self, view: &View, node: &Node, request_pem: &str, from: Option<IpAddr>) -> Result<pb::IssueResponse, ApiError> {
         let issued = sign(view, (node, from), request_pem, self.clock.wall(), self.certificate_lifetime)?;
         let seat = pb::HeldSeat { raft_id: node.manager.as_ref().map_or(0, |seat| seat.raft_id) };
@@ -163,11 +168,12 @@ impl Core {
     }
 }
 
-/// For a manager that nobody reaches because its own certificate has ended: it signs another one, as the state on its disk lets it. None
-/// when that does not know the node as a manager. The key is returned beside and leaves the host never.
+/// Lets a manager whose certificate has expired, and that no peer therefore accepts, issue itself a
+/// new one from its local state. Returns `None` if the node is not a manager in that state. The new
+/// private key is returned with the certificate and never leaves the host.
 ///
 /// # Errors
-/// When the state's root, or the machine's random source, cannot be used.
+/// Fails if the root in the state is unusable, or if the system's random number generator fails.
 pub fn certify_own(view: &View, own: NodeId, lifetime: Duration) -> Result<Option<(pb::IssueResponse, String)>, ApiError> {
     let Some(node) = view.node(own).filter(|node| node.role() == Role::Manager) else { return Ok(None) };
     let (key_pem, request_pem) = certificate::key_and_request().map_err(refused)?;
@@ -175,7 +181,8 @@ pub fn certify_own(view: &View, own: NodeId, lifetime: Duration) -> Result<Optio
     Ok(Some((sign(view, (node, address), &request_pem, SystemClock::default().wall(), lifetime)?, key_pem)))
 }
 
-/// Says nothing of the node's seat: only the leader knows that.
+/// Signs a node certificate. The response omits the node's Raft membership, which only the leader
+/// knows reliably.
 fn sign(
     view: &View,
     (node, address): (&Node, Option<IpAddr>),

@@ -1,47 +1,49 @@
-//! Join tokens: made from the replicated secrets, and checked when a node comes with one.
+//! Builds join tokens from the replicated secrets, and validates the tokens of joining nodes.
 
 use cluster_types::{Cluster, JoinSecret, JoinToken, Role, Timestamp};
 
 use super::{CaError, digest};
 
-/// Why a token does not let a node in. The texts say no more than the holder of the token may know.
+/// The reason why a join token is rejected. The messages reveal nothing that the token's holder may
+/// not know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TokenRefused {
-    /// Its digest is not that of this cluster's root.
-    #[error("the join token is of another cluster; get one with `cluster join-token worker` on a manager of this cluster")]
+    /// The token's digest does not match this cluster's root certificate.
+    #[error("the join token belongs to another cluster; get one with `cluster join-token worker` on a manager of this cluster")]
     OtherCluster,
-    /// Its secret is not the present one.
-    #[error("the join token is wrong or was replaced; get the present one with `cluster join-token worker` on a manager")]
+    /// The token's secret does not match the current one.
+    #[error("the join token is invalid or was rotated; get the current one with `cluster join-token worker` on a manager")]
     Wrong,
-    /// Its time is over.
+    /// The token has expired.
     #[error(
-        "the join token expired at {expired_ms} ms, it is now {now_ms} ms; make a new one with `cluster join-token worker --rotate` on a manager"
+        "the join token expired at {expired_ms} ms (current time: {now_ms} ms); create a \
+         new one with `cluster join-token worker --rotate` on a manager"
     )]
     Expired {
-        /// When it ended.
+        /// The expiry time.
         expired_ms: u64,
-        /// The manager's time.
+        /// The manager's current time.
         now_ms: u64,
     },
 }
 
-/// The token of `role`, to be shown to an operator.
+/// Returns the join token for `role`, for display to an operator.
 ///
 /// # Errors
-/// When the root certificate of the state cannot be read.
+/// Fails if the root certificate in the state cannot be parsed.
 pub fn join_token(cluster: &Cluster, role: Role) -> Result<JoinToken, CaError> {
     Ok(JoinToken { role, ca_digest: digest(&cluster.ca.certificate)?, secret: secret(cluster, role).bits() })
 }
 
-/// A new secret from 128 random bits.
+/// Creates a join secret from 128 random bits.
 #[must_use]
 pub fn join_secret(bits: u128, expires: Option<Timestamp>) -> JoinSecret {
-    #[expect(clippy::cast_possible_truncation, reason = "the two halves of the number")]
+    #[expect(clippy::cast_possible_truncation, reason = "the number is split into its two halves")]
     let words = [(bits >> 64) as u64, bits as u64];
     JoinSecret { words, expires }
 }
 
-/// Whether `token` lets a node in now, in the role that it names.
+/// Checks that `token` is valid at `now`, and returns its role.
 pub(super) fn check(cluster: &Cluster, token: &JoinToken, now: Timestamp) -> Result<Role, TokenRefused> {
     if digest(&cluster.ca.certificate).ok() != Some(token.ca_digest) {
         return Err(TokenRefused::OtherCluster);
@@ -63,7 +65,7 @@ fn secret(cluster: &Cluster, role: Role) -> &JoinSecret {
     }
 }
 
-/// Compares in constant time: all bits are combined before anything is decided.
+/// Compares in constant time: all bits are combined before the result is tested.
 fn same(left: u128, right: u128) -> bool {
     std::hint::black_box(left ^ right) == 0
 }

@@ -1,4 +1,5 @@
-//! The news as they are kept: without a gap from some place in the log on, and no more of them than a fixed amount of memory holds.
+//! A size-limited buffer of recent events. It has all events after some position in the log,
+//! without gaps.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,19 +8,19 @@ use cluster_decide::news::{Names, News};
 use cluster_state::{Applied, View};
 use cluster_types::{Timestamp, Version};
 
-/// What the news may take, in bytes: about 20,000 of them.
+/// The memory limit of the buffer, which is enough for about 20,000 events.
 const ROOM: usize = 8 << 20;
-/// News that a reader is given at once.
+/// The maximum number of events in a page.
 const CHAPTER: usize = 256;
 
-/// The place of a piece of news: its entry of the log, and which event of that it is.
+/// The position of an event: its log index, and its position within that entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(crate) struct Place {
     pub(crate) index: Version,
     pub(crate) event: u32,
 }
 
-/// One piece of news with its place and time.
+/// An event with its position and time.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Item {
     pub(crate) place: Place,
@@ -27,36 +28,37 @@ pub(crate) struct Item {
     pub(crate) news: News,
 }
 
-/// What a reader gets next.
+/// The next events for a reader.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Chapter {
-    /// Set when there was more before these, and is gone: until when.
+    /// If events before this page were evicted or never recorded, the time at which the gap ends.
     pub(crate) missed: Option<Timestamp>,
-    /// The place of the last of them; without any, where he is now.
+    /// The position of the last event, or the reader's new position if the page is empty.
     pub(crate) end: Place,
     pub(crate) items: Vec<Arc<Item>>,
 }
 
-/// See the module.
+/// The recent events, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Past {
     names: Names,
     items: VecDeque<Arc<Item>>,
     size: usize,
-    /// Everything after this place is here; none when nothing was before.
+    /// The buffer has all events after this position. `None` if it has all events from the
+    /// beginning.
     from: Option<Place>,
-    /// The time of that place.
+    /// The time of the `from` position.
     since: Timestamp,
 }
 
 impl Past {
-    /// Begins with what happens after a view: what was before it is not known, or not to the end.
+    /// Creates a buffer that starts after a view. Earlier events are treated as missed.
     pub(crate) fn begin(view: &View) -> Self {
         let from = Some(Place { index: view.index(), event: u32::MAX }).filter(|from| from.index > Version(0));
         Self { names: Names::of(view), from, since: view.time(), ..Self::default() }
     }
 
-    /// Writes the news of an entry down.
+    /// Records the events of an applied entry.
     pub(crate) fn add(&mut self, applied: &Applied) {
         for (event, number) in applied.events.iter().zip(0..) {
             self.names.follow(event);
@@ -77,12 +79,14 @@ impl Past {
         }
     }
 
-    /// The place of the newest: who begins there reads only what is to come.
+    /// Returns the position of the newest event. A reader that starts there gets only future
+    /// events.
     pub(crate) fn end(&self) -> Place {
         self.items.back().map(|newest| newest.place).or(self.from).unwrap_or_default()
     }
 
-    /// The place before the first news of a time or later. Where those may be gone, it is a place that is gone too.
+    /// Returns the position just before the first event at or after `time`. If such events may have
+    /// been evicted, returns a position that makes the reader see the gap.
     pub(crate) fn before(&self, time: Timestamp) -> Place {
         if time < self.since {
             return Place::default();
@@ -92,7 +96,7 @@ impl Past {
         earlier.map(|item| item.place).or(self.from).unwrap_or_default()
     }
 
-    /// What follows a place.
+    /// Returns the page of events that follows a position.
     pub(crate) fn after(&self, place: Place) -> Chapter {
         let begin = self.items.partition_point(|item| item.place <= place);
         let gone = self.from.filter(|from| place < *from);
@@ -122,11 +126,11 @@ mod tests {
     fn item(number: u64, words: usize) -> Item {
         let about = ObjectKey::Task(TaskId::from_bits(u128::from(number)));
         let news = News { about, noun: "task", name: "web.1".into(), action: "running", words: "w".repeat(words), facts: Vec::new() };
-        // Two of each entry.
+        // Each entry has two events.
         Item { place: place(number / 2, u32::try_from(number % 2).unwrap()), at: Timestamp(number / 2 * 10), news }
     }
 
-    /// All that a reader gets who goes on where each chapter ended, and how often he missed something.
+    /// Reads all pages from a position. Returns the positions of the events and the number of gaps.
     fn read(past: &Past, mut from: Place) -> (Vec<Place>, usize) {
         let (mut read, mut missed) = (Vec::new(), 0);
         loop {
@@ -162,7 +166,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(48))]
         #[test]
-        fn memory_is_bounded_and_who_reads_from_anywhere_gets_the_rest_or_is_told(
+        fn memory_is_bounded_and_a_reader_gets_all_later_events_or_a_gap_notice(
             words in prop::collection::vec(0_usize..400_000, 1..80),
             from in 0_u64..80,
         ) {

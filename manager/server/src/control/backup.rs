@@ -1,4 +1,5 @@
-//! A backup: the state of one moment as a snapshot, while the cluster goes on. [`crate::recovery`] reads it again.
+//! Online backups: a point-in-time snapshot of the state, taken while the cluster keeps running.
+//! [`crate::recovery`] restores them.
 
 use std::sync::Arc;
 
@@ -10,10 +11,11 @@ use tonic::Status;
 
 use crate::core::{Core, Freshness, in_cluster};
 
-/// Bytes in one message; the rest is for its envelope.
+/// The size of one chunk. It leaves space in the message for the envelope.
 const PIECE: usize = MESSAGE_BYTES / 2;
 
-/// A stream of its pieces. It shares the state with the running manager until it is written.
+/// Encodes the current state and returns it as a stream of chunks. The state is shared with the
+/// running manager, not copied, until it is encoded.
 pub(super) async fn take(core: &Arc<Core>) -> Result<(BoxStream<'static, Result<pb::BackupResponse, Status>>, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
     in_cluster(&view)?;

@@ -1,4 +1,5 @@
-//! Who asks: how the audit log and a service's history name him, and what he may not do though the method is open to him.
+//! The caller of a control method: its name for the audit log and service history, and the
+//! authorization checks that depend on the content of a request.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,12 +13,12 @@ use tonic::{Request, Status};
 
 use crate::core::Core;
 
-/// See the module.
+/// The authenticated caller of a request.
 pub(crate) struct By {
     caller: Caller,
-    /// The name of his access token.
+    /// The name of the caller's access token, if it used one.
     token: Option<String>,
-    /// What there was when he asked.
+    /// The state at the time of the request.
     view: Arc<View>,
 }
 
@@ -25,40 +26,43 @@ impl By {
     pub(crate) fn of<T>(core: &Core, request: &Request<T>) -> Result<Self, Status> {
         let caller = Caller::of(request)?;
         let view = core.raft.view();
-        let name = |token| view.named(token).map_or_else(|| "that was removed".to_owned(), |named| named.name.clone());
+        let name = |token| view.named(token).map_or_else(|| "(removed)".to_owned(), |named| named.name.clone());
         Ok(Self { caller, token: caller.token.map(name), view })
     }
 
-    /// For the history of what he changes.
+    /// Returns the author to record for the caller's change.
     pub(crate) fn author(&self, message: String) -> Result<Author, ApiError> {
         if message.len() > limits::NOTE_BYTES {
-            let reason = format!("is {} bytes long: at most {} are kept", message.len(), limits::NOTE_BYTES);
+            let reason = format!("is {} bytes long, but the limit is {}", message.len(), limits::NOTE_BYTES);
             return Err(FieldError::new("message", reason).into());
         }
         let by = self.token.as_ref().map_or_else(|| "operator".to_owned(), |name| format!("token {name}"));
         Ok(Author { by, message })
     }
 
-    /// Who may deploy stays within containers: through what reaches into a host he would be the operator.
+    /// Rejects a spec with host access if the caller has the deploy role, because host access would
+    /// give it operator privileges.
     pub(crate) fn may_touch(&self, spec: &ServiceSpec) -> Result<(), ApiError> {
         let what = reaches(spec).into_iter().next().or_else(|| reach_by_volume(&self.view, spec));
-        self.may_reach(what.map(|what| format!("service {} reaches into its hosts by {what}", spec.name)))
+        self.may_reach(what.map(|what| format!("service {} has host access through {what}", spec.name)))
     }
 
-    /// The same for anything that reaches into hosts, named in words.
+    /// Rejects any other kind of host access for the deploy role. `what` describes the access, or
+    /// is `None` if there is none.
     pub(crate) fn may_reach(&self, what: Option<String>) -> Result<(), ApiError> {
         let Some(what) = what.filter(|_| self.caller.kind == CallerKind::Deployer) else { return Ok(()) };
-        let hint = "ask for another token: cluster token create --role operator NAME     on a manager's host";
-        Err(ApiError::denied(format!("{what}: that needs the role operator")).hint(hint))
+        let hint = "create an operator token on a manager: cluster token create --role operator NAME";
+        Err(ApiError::denied(format!("{what}: this requires the operator role")).hint(hint))
     }
 
-    /// Who replaces a host's program may do everything there.
+    /// Requires the operator role, because a caller that can replace a host's binary has full
+    /// control of that host.
     pub(crate) fn may_change_hosts(&self) -> Result<(), ApiError> {
         if self.caller.kind == CallerKind::Operator {
             return Ok(());
         }
-        let hint = "ask for another token: cluster token create --role operator NAME     on a manager's host";
-        Err(ApiError::denied("what reaches the daemon of a host needs the role operator").hint(hint))
+        let hint = "create an operator token on a manager: cluster token create --role operator NAME";
+        Err(ApiError::denied("requests to a host's daemon require the operator role").hint(hint))
     }
 }
 

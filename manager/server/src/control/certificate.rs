@@ -1,4 +1,5 @@
-//! Certificates of routes and their authorities, as users see and steer them. Ordering is for `acme`.
+//! Control methods for route certificates and their issuers. Ordering certificates is implemented
+//! in `acme`.
 
 use cluster_api::{ApiError, FieldError, pb};
 use cluster_decide::{certificates, validate};
@@ -10,7 +11,7 @@ use crate::acme::{self, bundle};
 use crate::core::{Core, Freshness};
 use crate::request::Key;
 
-/// Keeps a certificate under its first name, in the place of what has that.
+/// Stores an imported certificate under its first name, replacing any certificate with that name.
 pub(super) async fn import(core: &Core, key: Key, by: &By, request: pb::ImportCertificateRequest) -> Result<pb::Named, ApiError> {
     let issued = bundle::read(&request.chain, &request.key, core.clock.wall()).map_err(|why| FieldError::new("certificate", why))?;
     let name = issued.names.first().cloned().unwrap_or_default();
@@ -21,14 +22,14 @@ pub(super) async fn import(core: &Core, key: Key, by: &By, request: pb::ImportCe
     Ok((&*core.keep(key, known, &name, by.author(String::new())?, content).await?).into())
 }
 
-/// Has the next one ordered now, whatever pause was to be kept.
+/// Schedules an immediate renewal, regardless of any backoff.
 pub(super) async fn renew(core: &Core, key: Key, by: &By, request: pb::RenewCertificateRequest) -> Result<pb::Named, ApiError> {
     let (view, now) = (core.read_current().await?, core.clock.wall());
     let known = reference::named(&view, NamedKind::Certificate, &request.reference)?;
     let mut certificate = known.content.certificate().cloned().unwrap_or_default();
     if let Some(issued) = &mut certificate.issued {
-        let hint = format!("import the next one, or have one ordered: cluster certificate rm '{}'", known.name);
-        let renewal = issued.renewal.as_mut().ok_or_else(|| ApiError::precondition(format!("{} was imported", known.name)).hint(hint))?;
+        let hint = format!("import a new certificate, or remove this one to have one ordered: cluster certificate rm '{}'", known.name);
+        let renewal = issued.renewal.as_mut().ok_or_else(|| ApiError::precondition(format!("the certificate for {} was imported and cannot be renewed", known.name)).hint(hint))?;
         (renewal.at, renewal.ask_at) = (now, renewal.ask_at.map(|at| at.max(now)));
     }
     certificate.setback.iter_mut().for_each(|setback| setback.retry_at = now);
@@ -43,13 +44,14 @@ pub(super) async fn list(core: &Core, request: pb::ListNamedRequest) -> Result<(
     named::list(core, NamedKind::Certificate, request).await
 }
 
-/// Sets the authority, or the fallback. The account stays while it is the same one's.
+/// Sets the primary or the fallback issuer. The ACME account is kept if the directory URL and the
+/// email address are unchanged.
 pub(super) async fn set_issuer(core: &Core, key: Key, by: &By, request: pb::SetIssuerRequest) -> Result<pb::SetIssuerResponse, ApiError> {
     let mut issuer = Issuer::try_from(needed("issuer", request.issuer)?)?;
     issuer.binding = issuer.binding.map(|(id, _)| (id, request.binding_key.into()));
     issuer.directory.parse::<http::Uri>().map_err(|error| FieldError::new("directory", error.to_string()))?;
     named::sound(validate::content(issuer.name(), &Content::Issuer(issuer.clone().into())))?;
-    let warnings = acme::reach(&issuer).await.err().map(|why| format!("the leader does not reach it now: {why}")).into_iter().collect();
+    let warnings = acme::reach(&issuer).await.err().map(|why| format!("the leader cannot currently reach the ACME server: {why}")).into_iter().collect();
     let view = core.read_current().await?;
     let same = certificates::issuers(&view).into_iter().find(|old| (&old.directory, &old.email) == (&issuer.directory, &issuer.email));
     issuer.account = same.and_then(|old| old.account);
@@ -62,7 +64,7 @@ pub(super) async fn remove_issuer(core: &Core, key: Key, request: pb::RemoveName
     named::remove(core, key, NamedKind::Issuer, request).await
 }
 
-/// With the usual one, where that is asked.
+/// Lists the issuers, including the default issuer if it is in use.
 pub(super) async fn issuers(core: &Core, _: pb::ListIssuersRequest) -> Result<(pb::ListIssuersResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
     Ok((pb::ListIssuersResponse { issuers: certificates::issuers(&view).iter().map(Into::into).collect() }, freshness))

@@ -1,4 +1,4 @@
-//! The cluster as a whole, its join tokens, and the key that its managers are unlocked with.
+//! Control methods for cluster settings, join tokens and the managers' unlock key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::ca;
 use crate::core::{Core, Freshness, Managers, in_cluster, manager_addresses};
 use crate::request::Key;
 
-/// Numbers and names of the cluster.
+/// Returns the cluster's identity, settings and object counts.
 pub(super) async fn get(core: &Core, _: pb::GetClusterRequest) -> Result<(pb::GetClusterResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
     let cluster = in_cluster(&view)?;
@@ -48,7 +48,8 @@ fn encryption(cluster: &Cluster) -> pb::Encryption {
     }
 }
 
-/// Changes the settings that the request names. Unless it names only the node timeout, the managers encrypt their disks from then on.
+/// Changes the settings that the request names. Unless it names only the node timeout, the managers
+/// encrypt their disks from then on.
 pub(super) async fn update(core: &Core, key: Key, request: pb::UpdateClusterRequest) -> Result<pb::UpdateClusterResponse, ApiError> {
     let view = core.read_current().await?;
     let mut wanted = Cluster::clone(in_cluster(&view)?);
@@ -78,12 +79,12 @@ fn node_timeout(millis: u64) -> Result<Option<Duration>, FieldError> {
     Err(FieldError::new("node_timeout", format!("{timeout:?} is out of range: use {least}s to {most}s, or 0 for the default")))
 }
 
-/// The key that managers are unlocked with; a new one first when it is to be rotated.
+/// Returns the managers' unlock key, after rotating it if requested.
 pub(super) async fn unlock_key(core: &Core, key: Key, request: pb::GetUnlockKeyRequest) -> Result<pb::GetUnlockKeyResponse, ApiError> {
     let mut view = core.read_current().await?;
     if unlock(in_cluster(&view)?).is_none() {
-        let error = ApiError::precondition("this cluster has no unlock key: its managers start without one");
-        return Err(error.hint("lock them: cluster update --autolock"));
+        let error = ApiError::precondition("this cluster has no unlock key because autolock is disabled");
+        return Err(error.hint("enable autolock: cluster update --autolock"));
     }
     if request.rotate {
         view = seal(core, key, &view, Some(new_key())).await?;
@@ -103,7 +104,8 @@ fn text(key: Option<UnlockKey>) -> String {
     key.map(|key| key.to_string()).unwrap_or_default()
 }
 
-/// Has all managers seal their disks, and their own keys with that one. Each does so as soon as it hears of it.
+/// Makes all managers encrypt their data on disk, and protect their own keys with `unlock`. Each
+/// manager does so when it applies the change.
 async fn seal(core: &Core, key: Key, view: &Arc<View>, unlock: Option<UnlockKey>) -> Result<Arc<View>, ApiError> {
     replace(core, key, view, Cluster { sealing: Some(Sealing { unlock }), ..Cluster::clone(in_cluster(view)?) }).await
 }
@@ -117,7 +119,7 @@ async fn replace(core: &Core, key: Key, view: &Arc<View>, wanted: Cluster) -> Re
     core.propose(key, vec![Change::Update { object: Object::Cluster(Arc::new(wanted)), expect: cluster.meta.version }]).await
 }
 
-/// The join token of a role; a new one first when it is to be rotated.
+/// Returns the join token for a role, after rotating it if requested.
 pub(super) async fn join_token(core: &Core, key: Key, request: pb::GetJoinTokenRequest) -> Result<pb::GetJoinTokenResponse, ApiError> {
     let role = Role::from(request.role());
     let mut view = core.read_current().await?;
@@ -130,7 +132,8 @@ pub(super) async fn join_token(core: &Core, key: Key, request: pb::GetJoinTokenR
     Ok(pb::GetJoinTokenResponse { token: token.to_string(), addresses: manager_addresses(&view) })
 }
 
-/// The cluster with another secret for one role. It has no end: the old one ends by being replaced.
+/// Returns the cluster with a new join secret for one role. The secret does not expire, and is
+/// valid until it is rotated.
 fn rotated(cluster: &Cluster, role: Role) -> Cluster {
     let secret = ca::join_secret(rand::random(), None);
     let join = match role {

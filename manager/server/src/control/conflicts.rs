@@ -1,5 +1,5 @@
-//! Ingress ports that are not open on some host because another program has them, and hosts whose network fails, as the hosts say.
-//! Computed once for a list of services.
+//! Collects the host problems that nodes report: ingress ports that another process is using, and
+//! failing networks. They are computed once per service listing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use cluster_types::{Node, NodeState, Protocol, Service, ServiceId};
 
 use super::network::some_of;
 
-/// Hosts that are named for one port at most.
+/// The maximum number of hosts listed in one warning.
 const HOSTS_NAMED: usize = 10;
 
 /// The problems of hosts that affect services, by host name.
@@ -20,7 +20,7 @@ pub(super) struct Conflicts<'v> {
 }
 
 impl<'v> Conflicts<'v> {
-    /// What the nodes that are there say.
+    /// Collects the problems reported by the nodes that are not down.
     pub(super) fn of(view: &'v View) -> Self {
         let mut hosts: BTreeMap<_, Vec<&str>> = BTreeMap::new();
         for node in view.nodes().filter(|node| node.status.state != NodeState::Down) {
@@ -38,11 +38,11 @@ impl<'v> Conflicts<'v> {
         Self { ports: hosts, failing }
     }
 
-    /// Those of a service, in words.
+    /// Returns the warnings for a service.
     pub(super) fn of_service(&self, service: &Service) -> Vec<String> {
         let words = |(published, protocol): (u16, Protocol)| {
             let hosts = some_of(self.ports.get(&(published, protocol))?, HOSTS_NAMED)?;
-            Some(format!("port {published}/{} is not open on {hosts}: another program has it", protocol.word()))
+            Some(format!("port {published}/{} is not open on {hosts}: another process is using it", protocol.word()))
         };
         let failing = self.failing.get(&service.id).and_then(|hosts| some_of(hosts, HOSTS_NAMED));
         let failing = failing.map(|hosts| format!("{} on {hosts}, where it has tasks: run `cluster doctor NODE`", Node::FAULT_WARNING));

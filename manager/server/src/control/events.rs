@@ -1,7 +1,8 @@
-//! Events: the news of the cluster in the order of the log, from any place that is still in the chronicle, and on.
+//! Streams cluster events in log order, from any position that is still in the event history.
 //!
-//! The leader answers, for nobody has newer ones. Without a leader any manager tells what it has, until there is one again. A reader who was
-//! cut off goes on elsewhere, by the place up to which he was told.
+//! The leader serves the stream, because it has the newest events. While there is no leader, any
+//! manager serves the events that it has. A disconnected client resumes on another manager from the
+//! last cursor that it received.
 
 use std::sync::Arc;
 
@@ -17,20 +18,21 @@ use tonic::Status;
 use crate::chronicle::{Chapter, Chronicle, Item, Place};
 use crate::core::{Core, Freshness, Leader, Term};
 
-/// So many news that he does not want are passed over before a reader hears how far he is.
+/// The number of filtered-out events after which the client is sent its new cursor anyway.
 const UNWANTED: usize = 256;
 
-/// What a reader gets. His place comes at once.
+/// The response stream. Its first message carries the starting cursor.
 pub(super) type Read = BoxStream<'static, Result<pb::EventsResponse, Status>>;
 
-/// Opens a reader.
+/// Opens an event stream.
 pub(super) async fn open(core: &Arc<Core>, chronicle: &Arc<Chronicle>, request: pb::EventsRequest) -> Result<(Read, Freshness), ApiError> {
     let filter = request.filter.unwrap_or_default();
     known("type", &filter.types, news::TYPES)?;
     known("event", &filter.actions, news::ACTIONS)?;
     let term = core.term();
     let (_, freshness) = core.read().await;
-    // All that was there when he asked comes before an end in the past.
+    // Record all entries applied before the request, so that a stream that ends in the past does
+    // not miss them.
     chronicle.caught_up().await;
     let reader = Reader {
         core: Arc::clone(core),
@@ -47,15 +49,15 @@ pub(super) async fn open(core: &Arc<Core>, chronicle: &Arc<Chronicle>, request: 
     Ok((futures::stream::iter([Ok(first)]).chain(rest).boxed(), freshness))
 }
 
-/// Who filters by a word that nothing has would wait for ever.
+/// Rejects unknown filter values, because a client would otherwise wait forever for a match.
 fn known(what: &str, words: &[String], all: &[&str]) -> Result<(), ApiError> {
     match words.iter().find(|word| !all.contains(&word.as_str())) {
-        Some(word) => Err(FieldError::new(what, format!("there is none named `{}`: use {}", word.escape_debug(), all.join(", "))).into()),
+        Some(word) => Err(FieldError::new(what, format!("unknown value `{}`: use one of {}", word.escape_debug(), all.join(", "))).into()),
         None => Ok(()),
     }
 }
 
-/// The place after which he reads.
+/// Returns the position after which the stream starts.
 fn begin(chronicle: &Chronicle, since: Option<Since>) -> Place {
     let past = chronicle.past();
     match since {
@@ -69,11 +71,12 @@ struct Reader {
     core: Arc<Core>,
     chronicle: Arc<Chronicle>,
     growth: watch::Receiver<()>,
-    /// While that lasts, this manager knows all that there is. None when nobody led.
+    /// The term during which this manager leads and so has all events. `None` if there was no
+    /// leader.
     term: Option<Term>,
     place: Place,
     until: Option<Timestamp>,
-    /// He ends with what there is: all that he asked for has happened.
+    /// Whether the stream ends after the recorded events, because the requested time range is over.
     is_over: bool,
     filter: pb::EventFilter,
 }
@@ -81,7 +84,7 @@ struct Reader {
 type Step = Option<(Result<pb::EventsResponse, Status>, Option<Reader>)>;
 
 impl Reader {
-    /// What is next for him, and the reader again.
+    /// Returns the next response, and the reader if the stream continues.
     async fn next(mut self) -> Step {
         let mut unwanted = 0;
         loop {
@@ -108,11 +111,11 @@ impl Reader {
         }
     }
 
-    /// Waits for more, or for the time to end. An error when others know more than this manager.
+    /// Waits for more events or for the end time. Fails if another manager may have newer events.
     async fn wait(&mut self) -> Result<(), Status> {
         let due = self.until.map(|until| until.since(self.core.clock.now()));
         tokio::select! {
-            // An error cannot be: the chronicle is here.
+            // This cannot fail, because the reader keeps the history alive.
             _ = self.growth.changed() => {}
             () = tokio::time::sleep(due.unwrap_or_default()), if due.is_some() => {
                 self.chronicle.caught_up().await;
@@ -124,7 +127,7 @@ impl Reader {
     }
 }
 
-/// Ends when this manager no longer leads; where nobody led, when somebody does.
+/// Waits until this manager stops leading or, if there was no leader, until there is one.
 async fn is_behind(core: &Core, term: Option<&Term>) {
     let Some(term) = term else {
         let mut leadership = core.raft.leadership();
@@ -134,7 +137,7 @@ async fn is_behind(core: &Core, term: Option<&Term>) {
     term.ended.cancelled().await;
 }
 
-/// Of every list that is not empty, one must hold.
+/// Returns whether an event matches at least one value of every non-empty filter list.
 fn wants(filter: &pb::EventFilter, news: &News) -> bool {
     let concerns = |kind, names: &[String]| names.is_empty() || names.iter().any(|name| news.concerns(kind, name));
     let is_one = |word: &str, words: &[String]| words.is_empty() || words.iter().any(|wanted| wanted == word);

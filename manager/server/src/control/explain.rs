@@ -1,4 +1,5 @@
-//! Why a task is where it is, or waits: the table of all nodes.
+//! Implements `cluster why`: explains, node by node, why a task was placed where it is or is still
+//! pending.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use cluster_types::{NodeId, Task, TaskState};
 use super::reference::{self, Meant};
 use crate::core::{Core, Freshness};
 
-/// The table for a service, a task, or the host of a route.
+/// Explains the placement of a service or task, or of the service behind a route's hostname.
 pub(super) async fn explain(core: &Core, request: pb::ExplainRequest) -> Result<(pb::ExplainResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
     let subject = match reference::service_or_task(&view, &request.reference) {
@@ -49,7 +50,7 @@ fn message(view: &View, table: &Table, routes: Vec<String>) -> pb::ExplainRespon
     }
 }
 
-/// How the newest task that failed ended, when none serves in its place since.
+/// Describes the most recent task failure, unless a newer task is serving in the same slot.
 fn failure(view: &View, table: &Table) -> Option<String> {
     let of = table.task.and_then(|id| view.task(id));
     let is_meant = |task: &&Arc<Task>| of.is_none_or(|of| task.slot == of.slot && (task.slot > 0 || task.node == of.node));
@@ -68,31 +69,31 @@ pub(super) fn hostname(view: &View, node: NodeId) -> String {
     view.node(node).map_or_else(|| node.to_string(), |node| node.description.hostname.clone())
 }
 
-/// The rank, 0 for none, and the words.
+/// Returns a node's rank, or 0 if it is not eligible, and the explanation.
 fn words(view: &View, verdict: &Verdict) -> (u64, String) {
     match verdict {
         Verdict::Fits(score) => (score.place, fits(score)),
         Verdict::Refused(refusal) => (0, refusal.to_string()),
-        Verdict::HasOne => (0, "has its task of the service".to_owned()),
-        Verdict::Bound(node) => (0, format!("the task belongs on {}", hostname(view, *node))),
+        Verdict::HasOne => (0, "already has a task of this service".to_owned()),
+        Verdict::Bound(node) => (0, format!("the task is bound to {}", hostname(view, *node))),
     }
 }
 
-/// What ranks it, in the order of its weight.
+/// Describes the factors that rank an eligible node, most significant first.
 fn fits(score: &Score) -> String {
     let mut text = "fits".to_owned();
     if score.failures > 0 {
         let times = if score.failures == 1 { "once".to_owned() } else { format!("{} times", score.failures) };
-        let _ = write!(text, ", failed there {times} lately");
+        let _ = write!(text, ", failed here {times} recently");
     }
     for level in &score.levels {
         let value = if level.value.is_empty() { "(none)" } else { &level.value };
-        let _ = write!(text, ", {} of the service in {}={value}", level.tasks, level.key);
+        let _ = write!(text, ", {} of this service in {}={value}", level.tasks, level.key);
     }
-    let _ = write!(text, ", {} of the service here", score.own);
+    let _ = write!(text, ", {} of this service on the node", score.own);
     if score.affinity != 0 {
         let _ = write!(text, ", affinity {:+}", score.affinity);
     }
-    let _ = write!(text, ", {} % free, {} task{} in all", score.free / 10, score.tasks, if score.tasks == 1 { "" } else { "s" });
+    let _ = write!(text, ", {}% free, {} task{} in total", score.free / 10, score.tasks, if score.tasks == 1 { "" } else { "s" });
     text
 }

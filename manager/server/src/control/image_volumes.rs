@@ -1,4 +1,5 @@
-//! Finds the volumes that the images of services declare. A stack keeps their data; for other services the user is warned that it is lost.
+//! Finds the volumes that service images declare with `VOLUME`. A stack preserves their data. For
+//! other services, the user is warned that the data will be lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +9,8 @@ use futures::future::join_all;
 
 use crate::core::Core;
 
-/// Inspects each image of a stack once, except those in `unbuilt`. Returns a warning for each image that cannot be inspected.
+/// Inspects each image of a stack once, except those in `unbuilt`. Returns a warning for each image
+/// that cannot be inspected.
 pub(super) async fn inspect(core: &Core, wish: &mut Wish, unbuilt: &BTreeSet<String>) -> Vec<String> {
     let images: BTreeSet<String> = wish.services.iter().map(|service| service.spec.task.container.image.clone()).collect();
     let inspected = images.difference(unbuilt).map(async |image| (image.clone(), declared(core, image).await));
@@ -17,12 +19,13 @@ pub(super) async fn inspect(core: &Core, wish: &mut Wish, unbuilt: &BTreeSet<Str
         service.image_volumes = inspected.get(&service.spec.task.container.image).and_then(|paths| paths.clone().ok());
     }
     let warning = |(image, paths): (String, Result<_, String>)| {
-        Some(format!("the image {image} cannot be inspected ({}): data in a new VOLUME of it is lost with each container", paths.err()?))
+        Some(format!("failed to inspect image {image} ({}): if it declares a new VOLUME, its data is lost whenever a container is replaced", paths.err()?))
     };
     inspected.into_iter().filter_map(warning).collect()
 }
 
-/// A warning if a service that is created or updated by itself gets a volume that is deleted with each container.
+/// Returns a warning if a service that is created or updated outside a stack gets an anonymous
+/// volume, which is deleted with each container.
 pub(super) async fn warning(core: &Core, spec: &ServiceSpec, old: Option<&Service>) -> Option<String> {
     let container = &spec.task.container;
     let old = old.map(|old| &old.spec.task.container);
@@ -32,8 +35,8 @@ pub(super) async fn warning(core: &Core, spec: &ServiceSpec, old: Option<&Servic
     let paths = ephemeral_paths(container, &declared(core, &container.image).await.unwrap_or_default());
     let (name, first) = (&spec.name, paths.first()?);
     Some(format!(
-        "{name} has a volume without a name at {}: its data is lost whenever a container is replaced. To keep it, use \
-         --mount 'source={name}-data-{{{{.Task.Slot}}}},target={first}'",
+        "{name} has an anonymous volume at {}: its data is lost whenever a container is replaced. To \
+         keep it, use --mount 'source={name}-data-{{{{.Task.Slot}}}},target={first}'",
         paths.join(", ")
     ))
 }

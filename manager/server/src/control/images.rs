@@ -1,4 +1,5 @@
-//! The images that the cluster keeps, for the registries of its nodes and for people. What may be changed on whose word is `decide::images`.
+//! The gRPC service for cluster images, used by the nodes' registries and by users.
+//! `decide::images` determines which caller may change what.
 
 mod adopt;
 mod login;
@@ -22,9 +23,9 @@ use super::{ControlService, answer, named, page};
 use crate::core::Core;
 use crate::request::Key;
 
-/// How often a change is made anew when somebody else was faster.
+/// How many times a change is retried after a conflict with a concurrent write.
 const TRIES: u32 = 5;
-/// Contents that a node is told to fetch at once. It asks again.
+/// The maximum number of missing blobs in one response. The node requests the rest later.
 const MISSING: usize = 2_000;
 
 #[tonic::async_trait]
@@ -128,7 +129,7 @@ impl Images for ControlService {
     }
 
     async fn review_content(&self, request: Request<pb::ReviewContentRequest>) -> Result<Response<pb::ReviewContentResponse>, Status> {
-        let node = Caller::of(&request)?.node.ok_or_else(|| Status::permission_denied("only a node has content"))?;
+        let node = Caller::of(&request)?.node.ok_or_else(|| Status::permission_denied("only a node can reconcile its image content"))?;
         if request.get_ref().is_short {
             let (now, key) = (self.core.clock.now(), Key::added("ReviewContent", request.metadata()));
             change(&self.core, key, |view| Ok(images::prune(view, now))).await?;
@@ -154,18 +155,20 @@ fn show(kept: &Overview<'_>) -> pb::KeptImage {
     }
 }
 
-/// On whose word a request comes. A manager's daemon speaks for whoever may open its socket, as it does everywhere.
+/// Returns whether a change is made by a user or by a node. As elsewhere, a manager's daemon may
+/// act on behalf of any user who can open its socket.
 fn word<T>(request: &Request<T>, by_operator: bool) -> Result<Word, Status> {
     let caller = Caller::of(request)?;
     match (caller.kind, caller.node) {
         (CallerKind::Operator | CallerKind::Deployer, _) => Ok(Word::User),
         (CallerKind::Manager, _) if by_operator => Ok(Word::User),
         (_, Some(node)) => Ok(Word::Node(node)),
-        (_, None) => Err(Status::permission_denied("nobody stands for this change")),
+        (_, None) => Err(Status::permission_denied("this change requires a user or node identity")),
     }
 }
 
-/// Proposes what follows from the state, and again when that has changed meanwhile. Whether there was anything to do.
+/// Computes changes from the current state and proposes them, retrying if the state changed in the
+/// meantime. Returns whether there was anything to change.
 async fn change(core: &Core, key: Key, decide: impl Fn(&View) -> Result<Vec<Change>, Foreign>) -> Result<bool, ApiError> {
     for times in 0.. {
         let changes = decide(&*core.read_current().await?).map_err(|foreign| denied(&foreign))?;
@@ -174,7 +177,8 @@ async fn change(core: &Core, key: Key, decide: impl Fn(&View) -> Result<Vec<Chan
         }
         check(&changes)?;
         match core.propose(key.again(times), changes).await {
-            // A manifest that was there may be gone, and one that nobody named have a name.
+            // In the meantime, a manifest may have been removed, or an untagged one may have been
+            // tagged.
             Err(error) if matches!(error.kind, Kind::Conflict | Kind::NotFound | Kind::Precondition) && times < TRIES => {}
             proposed => return proposed.map(|_| true),
         }
@@ -192,20 +196,20 @@ fn check(changes: &[Change]) -> Result<(), ApiError> {
 
 fn denied(foreign: &Foreign) -> ApiError {
     let error = ApiError::new(Kind::Denied, code::DENIED, foreign.to_string());
-    error.hint("cluster token create --role deploy NAME     on a manager's host; it is the password for `docker login`")
+    error.hint("create a token on a manager and use it as the password for `docker login`: cluster token create --role deploy NAME")
 }
 
 fn wanted(tag: String, digest: String) -> Result<Wanted, FieldError> {
     match (tag.is_empty(), digest.is_empty()) {
         (false, true) => Ok(Wanted::Tag(tag)),
         (true, false) => Ok(Wanted::Digest(digest)),
-        _ => Err(FieldError::new("tag", "either a tag or a digest is needed")),
+        _ => Err(FieldError::new("tag", "exactly one of tag and digest is required")),
     }
 }
 
 fn publication(request: pb::PublishImageRequest) -> Result<Publication, FieldError> {
     let manifest = request.manifest.ok_or_else(|| FieldError::new("manifest", "is missing"))?.into();
-    // Managers fetch from there, so they alone say it.
+    // Managers fetch from the origin, so only they may set it.
     let manifest = Manifest { origin: None, ..manifest };
     Ok(Publication { repository: request.repository, tags: request.tags, digest: request.digest, manifest })
 }
@@ -227,7 +231,8 @@ fn list(view: &View, request: &pb::ListOwnImagesRequest) -> pb::ListOwnImagesRes
             && (request.content.is_empty() || needs(&request.content))
     };
     let all = || view.named_of(kind, &after).map(|named| &**named).take_while(|named| named.name.starts_with(&front)).filter(speaks);
-    // Who asks for content wants its size, which a node may have given falsely elsewhere.
+    // A lookup by blob is used to get the blob's size, which a node may have misreported. Prefer
+    // verified manifests.
     let is_settled = !request.content.is_empty() && all().any(images::is_vouched);
     let all = all().filter(|named| !is_settled || images::is_vouched(named));
     let page = page::cut(all.map(|named| (named.name.clone(), pb::Named::from(named))));
@@ -236,9 +241,9 @@ fn list(view: &View, request: &pb::ListOwnImagesRequest) -> pb::ListOwnImagesRes
     pb::ListOwnImagesResponse { items, repositories: Vec::new(), more }
 }
 
-/// All names that have a manifest, jumping from one to the next.
+/// Lists the repositories that have a manifest, skipping from one repository to the next.
 fn repositories(view: &View, after: &str, most: usize) -> pb::ListOwnImagesResponse {
-    // Behind all of its manifests and before any longer name.
+    // `A` sorts directly after `@`, so this key follows all manifests of the repository.
     let beyond = |name: &str| format!("{name}A");
     let next = |name: &String| {
         let manifest = view.named_of(NamedKind::Manifest, &beyond(name)).next()?;

@@ -1,4 +1,5 @@
-//! Logs of stacks, services and tasks: which tasks, and what of them. The broker brings the lines.
+//! Resolves a log request for stacks, services or tasks into the tasks to read. The log broker
+//! delivers the lines.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use super::reference::{self, Meant};
 use crate::core::Core;
 use crate::logs::{Broker, Followed, Read, Wanted, has_container};
 
-/// The lines of all tasks of services and stacks, or of single tasks.
+/// Opens a log stream for all tasks of services and stacks, or for individual tasks.
 pub(super) async fn open(core: &Arc<Core>, broker: &Arc<Broker>, request: &pb::LogsRequest) -> Result<Read, Status> {
     let term = core.term().ok_or_else(|| core.not_leading())?;
     let view = core.read_current().await?;
@@ -26,17 +27,18 @@ pub(super) async fn open(core: &Arc<Core>, broker: &Arc<Broker>, request: &pb::L
     broker.read(core, term, Wanted { tasks, of, routed, follow: request.follow, tail: request.tail, since_ms: request.since_ms })
 }
 
-/// The names of those services that have routes.
+/// Returns the names of the selected services that have routes.
 fn routed(view: &View, of: &[Followed], text: &str) -> Result<Vec<String>, ApiError> {
     let services = of.iter().filter(|of| of.place.is_none()).filter_map(|of| view.service(of.service));
     let names: Vec<String> = services.filter(|service| !service.spec.routes.is_empty()).map(|service| service.spec.name.clone()).collect();
     if names.is_empty() {
-        return Err(ApiError::precondition(format!("{text} is no service or stack with a route")).hint("see all: cluster route ls"));
+        return Err(ApiError::precondition(format!("{text} is not a service or stack with a route")).hint("list the routes: cluster route ls"));
     }
     Ok(names)
 }
 
-/// A name is a service's before it is a stack's, and a stack's before it is the beginning of an id.
+/// Resolves a reference. A service name takes precedence over a stack name, and a stack name over
+/// an id prefix.
 fn meant(view: &View, text: &str) -> Result<(Vec<Followed>, Vec<TaskId>), ApiError> {
     let stack: Vec<&Arc<Service>> = view.services().filter(|service| is_of(service, text)).collect();
     if !stack.is_empty() && view.service_by_name(text).is_none() {
@@ -53,8 +55,8 @@ fn all(view: &View, services: &[&Arc<Service>]) -> (Vec<Followed>, Vec<TaskId>) 
     (of, services.iter().flat_map(|service| view.tasks_of_service(service.id)).map(|task| task.id).collect())
 }
 
-/// The task that is named. Of a place (`web.3`) it is the newest that has run, as one that waits for its start has nothing to read; who
-/// follows a place goes on with the next task in it.
+/// Resolves a task reference. For a slot such as `web.3`, selects the newest task that has run,
+/// because a task that has not started has no logs. Following a slot continues with its next task.
 fn one<'v>(view: &'v View, mut task: &'v Arc<Task>, text: &str) -> Result<(Vec<Followed>, Vec<TaskId>), ApiError> {
     let is_place = text.matches('.').count() == 1;
     let of = Followed { service: task.service, place: Some((task.slot, task.node)) };
@@ -64,7 +66,7 @@ fn one<'v>(view: &'v View, mut task: &'v Arc<Task>, text: &str) -> Result<(Vec<F
     }
     match task.node {
         Some(_) => Ok((is_place.then_some(of).into_iter().collect(), vec![task.id])),
-        None => Err(ApiError::precondition(format!("the task {text} has not run yet, so it has no log"))
-            .hint(format!("see what it waits for: cluster why {text}"))),
+        None => Err(ApiError::precondition(format!("task {text} has no logs because it has not started yet"))
+            .hint(format!("see why it is waiting: cluster why {text}"))),
     }
 }

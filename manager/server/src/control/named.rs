@@ -1,5 +1,5 @@
-//! What all named objects have in common: they are made under a free name, listed in pages, and removed. What a kind has beyond that is in a
-//! file of its own.
+//! The operations that all named objects share: create under an unused name, list in pages, and
+//! remove. Anything specific to a kind is in that kind's module.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::{page, reference};
 use crate::core::{Core, Freshness};
 use crate::request::Key;
 
-/// A new object. The same when the request is tried again.
+/// Creates a named object. A retry of the request returns the same object.
 pub(super) async fn create(core: &Core, key: Key, name: &str, author: Author, content: Content) -> Result<pb::Named, ApiError> {
     let (kind, id) = (content.kind(), key.made());
     let named = Named { meta: Meta::default(), id, name: name.to_owned(), labels: BTreeMap::new(), author, content };
@@ -24,17 +24,17 @@ pub(super) async fn create(core: &Core, key: Key, name: &str, author: Author, co
     Ok((&**made).into())
 }
 
-/// Whether it can be made: it makes sense, and its name is nobody else's.
+/// Checks that a new object is valid and that its name is not in use.
 pub(super) fn free(view: &View, named: &Named) -> Result<(), ApiError> {
     sound(validate::named(named))?;
     let (kind, name) = (named.content.kind(), &named.name);
     let Some(holder) = view.named_by_name(kind, name).filter(|holder| holder.id != named.id) else { return Ok(()) };
     let noun = kind.noun();
     let error = ApiError::new(Kind::Conflict, code::NAME_TAKEN, format!("the name `{name}` is taken by {noun} {}", holder.id.short()));
-    Err(error.hint(format!("choose another name, or remove it first: cluster {noun} rm {name}")))
+    Err(error.hint(format!("choose another name, or remove the existing one first: cluster {noun} rm {name}")))
 }
 
-/// Every problem at once, with the field that it is in.
+/// Returns an error that lists all validation problems with their fields, if there are any.
 pub(super) fn sound(problems: Vec<Problem>) -> Result<(), ApiError> {
     if problems.is_empty() {
         return Ok(());
@@ -46,7 +46,7 @@ pub(super) fn field(problem: Problem) -> FieldError {
     FieldError::new(problem.field, problem.reason)
 }
 
-/// Removes one.
+/// Removes a named object.
 pub(super) async fn remove(
     core: &Core,
     key: Key,
@@ -65,7 +65,7 @@ pub(super) async fn remove(
     Ok(pb::RemoveNamedResponse { id: id.to_string() })
 }
 
-/// All of a kind by name, or one.
+/// Lists all objects of a kind, ordered by name, or the one that the request refers to.
 pub(super) async fn list(
     core: &Core,
     kind: NamedKind,

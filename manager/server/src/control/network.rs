@@ -1,4 +1,4 @@
-//! Networks: create, remove, list.
+//! Control methods to create, remove and list networks.
 
 use std::sync::Arc;
 
@@ -14,21 +14,24 @@ use super::{needed, page, reference};
 use crate::core::{Core, Freshness};
 use crate::request::Key;
 
-/// Times that a subnet is chosen when another request takes it first.
+/// The maximum number of attempts to allocate a subnet when concurrent requests take the chosen
+/// one.
 const TRIES: u32 = 8;
-/// Services that a refusal names at most.
+/// The maximum number of services named in an error.
 const USERS_NAMED: usize = 10;
-/// Services that a list names at most: one network must fit into a message whatever it has.
+/// The maximum number of services listed for a network, so that one network always fits into a
+/// message.
 const USERS_LISTED: usize = 1_000;
 
-/// A new network. Its name must be free; its subnet is the one that was asked for, or a free one of the pool.
+/// Creates a network with the requested subnet, or with a free one from the pool. The name must not
+/// be in use.
 pub(super) async fn create(core: &Core, key: Key, request: pb::CreateNetworkRequest) -> Result<pb::CreateNetworkResponse, ApiError> {
     let spec = NetworkSpec::try_from(needed("spec", request.spec)?).map_err(|error| error.within("spec"))?;
     sound(validate::network(&spec))?;
     let id = key.made();
     for tries in 0..TRIES - 1 {
         match create_once(core, key.again(tries), id, &spec).await {
-            // Another network was made meanwhile, with the subnet that was chosen.
+            // Another network was created with the chosen subnet in the meantime.
             Err(error) if error.code == code::PRECONDITION && spec.subnet.is_none() => {}
             answer => return answer,
         }
@@ -56,7 +59,7 @@ async fn create_once(core: &Core, key: Key, id: NetworkId, spec: &NetworkSpec) -
     Ok(pb::CreateNetworkResponse { network: Some(message(&view, made)) })
 }
 
-/// Removes a network that nothing uses.
+/// Removes an unused network.
 pub(super) async fn remove(core: &Core, key: Key, request: pb::RemoveNetworkRequest) -> Result<pb::RemoveNetworkResponse, ApiError> {
     let view = core.read_current().await?;
     let network = match reference::network(&view, &request.reference) {
@@ -68,36 +71,37 @@ pub(super) async fn remove(core: &Core, key: Key, request: pb::RemoveNetworkRequ
     };
     removable(&view, network)?;
     let id = network.id;
-    // Tasks that have not ended yet may still have addresses of it: apply says so.
+    // Tasks that are still stopping may hold addresses in the network. Apply rejects the removal in
+    // that case.
     let removed = core.propose(key, vec![Change::Remove { key: ObjectKey::Network(id), expect: None }]).await;
     removed.map_err(|error| match error.code.as_str() {
-        code::PRECONDITION if network.loans().next().is_some() => error.hint("stop them there, or use `docker network disconnect`"),
-        code::PRECONDITION => error.hint("try again when the tasks that use it have ended; see `cluster service ps`"),
+        code::PRECONDITION if network.loans().next().is_some() => error.hint("stop the containers on that node, or use `docker network disconnect`"),
+        code::PRECONDITION => error.hint("try again once the tasks that use it have stopped; see `cluster service ps`"),
         _ => error,
     })?;
     Ok(pb::RemoveNetworkResponse { id: id.to_string() })
 }
 
-/// Says who uses a network, so that the user need not look for them.
+/// Checks that a network can be removed. The error names the services that use it.
 fn removable(view: &View, network: &Network) -> Result<(), ApiError> {
     let name = &network.spec.name;
     if network.id == DEFAULT_NETWORK {
-        return Err(ApiError::precondition(format!("{name} is the network of services that name none: it cannot be removed")));
+        return Err(ApiError::precondition(format!("{name} is the default network and cannot be removed")));
     }
     let users: Vec<&str> = view.services_in_network(network.id).map(|service| service.spec.name.as_str()).collect();
     let Some(named) = some_of(&users, USERS_NAMED) else { return Ok(()) };
-    let hint = "remove these services first, or take them out of it with `cluster service update`";
+    let hint = "remove these services first, or detach them from the network with `cluster service update`";
     Err(ApiError::precondition(format!("network {name} is used by {named}")).hint(hint))
 }
 
-/// `a, b and 3 more`; none of no words.
+/// Joins up to `most` items, as in `a, b and 3 more`. Returns `None` if there are no items.
 pub(super) fn some_of(words: &[&str], most: usize) -> Option<String> {
     let (shown, rest) = words.split_at(words.len().min(most));
     let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
     (!shown.is_empty()).then(|| format!("{}{more}", shown.join(", ")))
 }
 
-/// All networks by id, or one.
+/// Lists all networks, ordered by id, or the one that the request refers to.
 pub(super) async fn list(core: &Core, request: pb::ListNetworksRequest) -> Result<(pb::ListNetworksResponse, Freshness), ApiError> {
     let after = page::after::<NetworkId>(&request.page_token)?;
     let (view, freshness) = core.read().await;
@@ -110,7 +114,7 @@ pub(super) async fn list(core: &Core, request: pb::ListNetworksRequest) -> Resul
     Ok((pb::ListNetworksResponse { networks: page.items, next_page_token: page.next }, freshness))
 }
 
-/// A network with what only the leader counts, and with names.
+/// Builds the API message for a network, with its address usage, hostnames and service names.
 fn message(view: &View, network: &Network) -> pb::Network {
     let usage = network::usage(view, network);
     let mut message = pb::Network::from(network);
@@ -130,7 +134,7 @@ fn hostname(view: &View, owner: BlockOwner) -> String {
     owner.node().and_then(|node| view.node(node)).map(|node| node.description.hostname.clone()).unwrap_or_default()
 }
 
-/// Every problem at once, with the field that it is in.
+/// Returns an error that lists all validation problems with their fields, if there are any.
 fn sound(problems: Vec<Problem>) -> Result<(), ApiError> {
     if problems.is_empty() { Ok(()) } else { Err(ApiError::invalid(problems.into_iter().map(field).collect())) }
 }
@@ -139,7 +143,7 @@ fn field(problem: Problem) -> FieldError {
     FieldError::new(problem.field, problem.reason).within("spec")
 }
 
-/// Said before it is proposed, though apply has the last word.
+/// Checks the name before proposing. Apply performs the authoritative check.
 fn free(view: &View, name: &str) -> Result<(), ApiError> {
     match view.network_by_name(name) {
         Some(holder) => {

@@ -1,4 +1,4 @@
-//! Nodes: list, update, remove.
+//! Control methods to list, update and remove nodes.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::core::{Core, Freshness, Managers};
 use crate::request::Key;
 use crate::seat;
 
-/// All nodes by id, or one.
+/// Lists all nodes, ordered by id, or the one that the request refers to.
 pub(super) async fn list(core: &Core, request: pb::ListNodesRequest) -> Result<(pb::ListNodesResponse, Freshness), ApiError> {
     let after = page::after::<NodeId>(&request.page_token)?;
     let (view, freshness) = core.read().await;
@@ -27,13 +27,15 @@ pub(super) async fn list(core: &Core, request: pb::ListNodesRequest) -> Result<(
     Ok((pb::ListNodesResponse { nodes: page.items, next_page_token: page.next }, freshness))
 }
 
-/// Times that a change is tried when the request names no version: a node's own reports change it as well.
+/// The maximum number of attempts for an update without an expected version. The node's own status
+/// reports can conflict with it.
 const TRIES: u32 = 8;
 
-/// Another role, availability or labels.
+/// Updates a node's role, availability or labels.
 pub(super) async fn update(core: &Core, key: Key, request: pb::UpdateNodeRequest) -> Result<pb::UpdateNodeResponse, ApiError> {
     for tries in 0..TRIES - 1 {
-        // What became of a key is remembered, so each try has its own; the same ones when the whole request is repeated.
+        // Outcomes are cached by idempotency key, so each attempt needs its own key. A retry of the
+        // whole request derives the same keys.
         match update_once(core, key.again(tries), &request).await {
             Err(error) if error.code == code::CHANGED && request.expect == 0 => {}
             answer => return answer,
@@ -56,7 +58,7 @@ async fn update_once(core: &Core, key: Key, request: &pb::UpdateNodeRequest) -> 
     Ok(pb::UpdateNodeResponse { node: Some(message(node, &Managers::current(core, &view))) })
 }
 
-/// Removes a node for good: its certificate is worth nothing from then on.
+/// Removes a node permanently. Its certificate is no longer accepted afterward.
 pub(super) async fn remove(core: &Core, key: Key, request: pb::RemoveNodeRequest) -> Result<pb::RemoveNodeResponse, ApiError> {
     let view = core.read_current().await?;
     let node = match reference::node(&view, &request.reference) {
@@ -67,15 +69,15 @@ pub(super) async fn remove(core: &Core, key: Key, request: pb::RemoveNodeRequest
         Err(error) => return Err(error),
     };
     if !request.force && matches!(node.status.state, NodeState::Ready | NodeState::Disconnected) {
-        return Err(ApiError::precondition(format!("{} is up", node.description.hostname))
-            .hint("stop it, or have it leave with `cluster leave` there; or use --force"));
+        return Err(ApiError::precondition(format!("node {} is still up", node.description.hostname))
+            .hint("stop the node, run `cluster leave` on it, or use --force"));
     }
     let id = node.id;
     seat::discard(core, key, &view, node, request.force).await?;
     Ok(pb::RemoveNodeResponse { id: id.to_string() })
 }
 
-/// The spec that a request asks for.
+/// Returns the node spec with the requested changes applied, after validating it.
 fn changed(spec: &NodeSpec, request: &pb::UpdateNodeRequest) -> Result<NodeSpec, ApiError> {
     let mut spec = spec.clone();
     if let Some(role) = request.role {
@@ -103,7 +105,8 @@ fn changed(spec: &NodeSpec, request: &pb::UpdateNodeRequest) -> Result<NodeSpec,
     Ok(spec)
 }
 
-/// A node with what the state alone does not say.
+/// Builds the API message for a node, with its leader and reachability status, which are not in the
+/// replicated state.
 fn message(node: &Node, managers: &Managers) -> pb::Node {
     pb::Node { leader: managers.leader == Some(node.id), reachable: managers.present.contains(&node.id), ..node.into() }
 }

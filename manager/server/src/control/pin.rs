@@ -1,6 +1,7 @@
-//! Pins a service to the content that its image's tag refers to when the service is created or updated: in the cluster, or else in the
-//! tag's registry. Its tasks then run the same content on every host and after every restart, and new content under the same tag is an
-//! ordinary change. The platforms of that content are recorded for the scheduler.
+//! Pins a service to the digest that its image tag refers to when the service is created or
+//! updated. The tag is resolved in the cluster registry, or else in its own registry. The tasks
+//! then run the same image on every host and after every restart, and a new image under the same
+//! tag is an ordinary spec change. The image's platforms are recorded for the scheduler.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,7 +18,8 @@ use tokio::sync::OnceCell;
 use crate::core::Core;
 use crate::tags::{LookupFailure, Meaning};
 
-/// Pins the spec of a new service, or the next spec of the service `of`. A failed lookup is returned as a warning, as in Docker.
+/// Pins the spec of a new service, or the next spec of the service `of`. A failed lookup is
+/// returned as a warning, as in Docker.
 pub(super) async fn pin(core: &Core, spec: &mut ServiceSpec, of: Option<&Service>, how: i32) -> Option<String> {
     let how = Resolve::try_from(how).unwrap_or_default();
     let is_unchanged = of.is_some_and(|old| image_of(old) == spec.task.container.image);
@@ -43,11 +45,12 @@ pub(super) async fn pin_stack(
     if refusals.is_empty() {
         return Ok(distinct(failed.into_iter().flatten().map(|failed| failed.warning)));
     }
-    let hint = "fix the cause and try again, or keep the content that the services have now: --resolve-image changed";
+    let hint = "fix the cause and try again, or keep the services' current images with --resolve-image changed";
     Err(ApiError::new(Kind::Precondition, code::IMAGE, refusals.join("; ")).hint(hint))
 }
 
-/// Copies the image's platforms from the current spec while the image stays the same. Clients do not send them. Returns whether it does.
+/// Copies the image's platforms from the current spec if the image is unchanged, because clients do
+/// not send them. Returns whether the image is unchanged.
 pub(super) fn keep_platforms(spec: &mut ServiceSpec, of: Option<&Service>) -> bool {
     let same = of.filter(|old| image_of(old) == spec.task.container.image);
     spec.task.placement.image_platforms = same.map(|old| old.spec.task.placement.image_platforms.clone()).unwrap_or_default();
@@ -96,7 +99,8 @@ impl<'c> Resolver<'c> {
         Self { core, view: core.read().await.0, meanings: Memo(Mutex::default()), platforms: Memo(Mutex::default()) }
     }
 
-    /// `how` only limits lookups in external registries: an image that was just built into the cluster is always deployed.
+    /// `how` only limits lookups in external registries: an image that was just built into the
+    /// cluster is always deployed.
     async fn pin_in_stack(&self, spec: &mut ServiceSpec, of: Option<&Service>, how: Resolve) -> Option<Unresolved> {
         let named: ImageRef = spec.task.container.image.parse().ok()?;
         let has_tag = |old: &&Service| {
@@ -150,9 +154,9 @@ impl<'c> Resolver<'c> {
         let tag = named.familiar();
         let before = old.filter(|old| *old != tag && without_pin(old) == tag);
         let (next, so) = match (before, here) {
-            (Some(before), _) => (before.to_owned(), "the service keeps the content that it has"),
-            (None, Some(digest)) => (pinned(digest), "all hosts run what the leader's host has under that name"),
-            (None, None) => (image.clone(), "each host runs what the tag means to it, which may differ"),
+            (Some(before), _) => (before.to_owned(), "the service keeps its current image"),
+            (None, Some(digest)) => (pinned(digest), "all hosts will run the image that the leader's host has under that name"),
+            (None, None) => (image.clone(), "each host will resolve the tag itself, so hosts may run different images"),
         };
         *image = next;
         if let Some(node) = images::unvouched(&self.view, &named).and_then(|node| self.view.node(node)) {
@@ -166,14 +170,15 @@ impl<'c> Resolver<'c> {
             LookupFailure::Refused => !substitute.is_some_and(|digest| images::is_homemade(&self.view, &named, digest)),
         };
         let refusal = is_fatal.then(|| format!("cannot resolve image {tag}: {reason}"));
-        Some(Unresolved { warning: format!("it is not known what {tag} means now ({reason}): {so}"), refusal })
+        Some(Unresolved { warning: format!("could not resolve image {tag} ({reason}): {so}"), refusal })
     }
 }
 
 fn unvouched(tag: &str, host: &str, so: &str) -> String {
     let own = format!("localhost:{REGISTRY_PORT}/{tag}");
     format!(
-        "{tag} was put into the cluster by {host}, which is no manager, and without a login, so the name alone does not mean it: {so}. To run it everywhere name it {own}, or \
-         vouch for it on a manager's host: cluster image tag {own} {tag}"
+        "{tag} is unverified, because it was pushed without credentials by {host}, which is not a \
+         manager. The short name does not refer to it: {so}. To run it on all hosts, use the name \
+         {own}, or verify it on a manager: cluster image tag {own} {tag}"
     )
 }

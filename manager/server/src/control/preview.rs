@@ -1,4 +1,5 @@
-//! Dry runs: what a change of a service would do. The real deciders run on a copy of the state, off the leader loop.
+//! Dry runs of service changes. The real decision logic runs on a copy of the state, outside the
+//! leader loop.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,7 @@ use super::reference;
 use super::service;
 use crate::core::{Core, Freshness};
 
-/// The preview of a new service, or of another spec for one.
+/// Previews the creation or update of a service.
 pub(super) async fn preview(core: &Core, request: pb::PreviewServiceRequest) -> Result<(pb::PreviewServiceResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
     let mut spec = service::spec(&view, request.spec)?;
@@ -28,9 +29,9 @@ pub(super) async fn preview(core: &Core, request: pb::PreviewServiceRequest) -> 
         Wish::Update(old.id, spec)
     };
     let now = core.clock.now();
-    // Several passes over a large service take longer than an executor's thread may be held.
+    // Several passes over a large service would block an executor thread for too long.
     let computed = tokio::task::spawn_blocking(move || Preview::of(&view, now, &wish).map(|preview| message(&view, &preview)));
-    let answer = computed.await.map_err(|error| ApiError::internal(format!("the preview broke off: {error}")))?;
+    let answer = computed.await.map_err(|error| ApiError::internal(format!("the preview was aborted: {error}")))?;
     Ok((answer?, freshness))
 }
 

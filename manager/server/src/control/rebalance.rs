@@ -1,4 +1,4 @@
-//! Moving tasks: rebalances, and how far a drain is.
+//! Control methods to rebalance tasks and to report the progress of a drain.
 
 use cluster_api::{ApiError, pb};
 use cluster_decide::drain_progress;
@@ -11,7 +11,8 @@ use super::reference;
 use crate::core::{Core, Freshness};
 use crate::request::Key;
 
-/// The moves that even out all services, or one; carried out unless it is a dry run.
+/// Plans the task moves that balance one service or all services, and applies them unless this is a
+/// dry run.
 pub(super) async fn rebalance(core: &Core, key: Key, request: pb::RebalanceRequest) -> Result<pb::RebalanceResponse, ApiError> {
     let view = core.read_current().await?;
     let only = if request.service.is_empty() { None } else { Some(reference::service(&view, &request.service)?.id) };
@@ -33,7 +34,7 @@ fn message(view: &View, step: &Move) -> pb::Move {
     }
 }
 
-/// What a drained node still has.
+/// Reports the tasks that remain on a node that is being drained.
 pub(super) async fn drain(core: &Core, request: pb::GetDrainRequest) -> Result<(pb::GetDrainResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
     let node = reference::node(&view, &request.reference)?;

@@ -1,6 +1,7 @@
-//! Finds the object that a user means: by id, by name, or by the beginning of an id.
+//! Resolves a user's reference to an object: an id, a name or an id prefix.
 //!
-//! A name wins over a prefix, a whole id over both, as in docker. What cannot be told apart is an error that lists what it could be.
+//! As in Docker, a full id takes precedence over a name, and a name over a prefix. An ambiguous
+//! reference is an error that lists the candidates.
 
 use std::sync::Arc;
 
@@ -8,12 +9,12 @@ use cluster_api::status::{ApiError, Kind, code};
 use cluster_state::View;
 use cluster_types::{Content, Named, NamedKind, Network, Node, Service, Task, TaskId};
 
-/// Objects that an ambiguous reference names at most.
+/// The maximum number of candidates listed for an ambiguous reference.
 const CANDIDATES: usize = 5;
-/// Longest reference that is looked at or repeated, in characters.
+/// The maximum length of a reference that is repeated in an error, in characters.
 const REFERENCE_CHARACTERS: usize = 128;
 
-/// A service by id, name or unique prefix of an id.
+/// Finds a service by id, name or unique id prefix.
 pub(crate) fn service<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Service>, ApiError> {
     let reference = Reference { noun: "service", text: reference };
     let whole = reference.text.parse().ok().and_then(|id| view.service(id)).or_else(|| view.service_by_name(reference.text));
@@ -23,7 +24,7 @@ pub(crate) fn service<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Ser
     }
 }
 
-/// A network by id, name or unique prefix of an id.
+/// Finds a network by id, name or unique id prefix.
 pub(crate) fn network<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Network>, ApiError> {
     let reference = Reference { noun: "network", text: reference };
     let whole = reference.text.parse().ok().and_then(|id| view.network(id)).or_else(|| view.network_by_name(reference.text));
@@ -34,7 +35,7 @@ pub(crate) fn network<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Net
     }
 }
 
-/// A named object of a kind by id, name or unique prefix of an id.
+/// Finds a named object of a kind by id, name or unique id prefix.
 pub(crate) fn named<'v>(view: &'v View, kind: NamedKind, text: &str) -> Result<&'v Arc<Named>, ApiError> {
     let reference = Reference { noun: kind.noun(), text };
     let by_id = || text.parse().ok().and_then(|id| view.named(id)).filter(|named| named.content.kind() == kind);
@@ -44,7 +45,8 @@ pub(crate) fn named<'v>(view: &'v View, kind: NamedKind, text: &str) -> Result<&
     }
 }
 
-/// A volume by name, id or unique prefix of an id. With its node, as in `data@w1`, where each node has its own; of others that says where they are.
+/// Finds a volume by name, id or unique id prefix. The form `data@w1` selects a per-node volume.
+/// For other volumes, it requires the data to be on that node.
 pub(crate) fn volume<'v>(view: &'v View, text: &str) -> Result<&'v Arc<Named>, ApiError> {
     if let Some((name, host)) = text.split_once('@') {
         let node = node(view, host)?.id;
@@ -56,13 +58,13 @@ pub(crate) fn volume<'v>(view: &'v View, text: &str) -> Result<&'v Arc<Named>, A
         [] => named(view, NamedKind::Volume, text),
         [one] => Ok(one),
         _ => {
-            let error = ApiError::new(Kind::Invalid, code::AMBIGUOUS, format!("several nodes have a volume `{text}` of their own"));
-            Err(error.hint(format!("name the node too: {text}@HOSTNAME     see all: cluster volume ls")))
+            let error = ApiError::new(Kind::Invalid, code::AMBIGUOUS, format!("several nodes have a volume named `{text}`"));
+            Err(error.hint(format!("specify the node as {text}@HOSTNAME; `cluster volume ls` lists all volumes")))
         }
     }
 }
 
-/// A node by id, host name or unique prefix of an id.
+/// Finds a node by id, hostname or unique id prefix.
 pub(crate) fn node<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Node>, ApiError> {
     let reference = Reference { noun: "node", text: reference };
     if let Some(node) = reference.text.parse().ok().and_then(|id| view.node(id)) {
@@ -75,7 +77,8 @@ pub(crate) fn node<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Node>,
     }
 }
 
-/// A task by id, `web.3` (the newest in that slot), `web.<node>` of a global service, `web.3.<id>`, or unique prefix of an id.
+/// Finds a task by id, unique id prefix or name: `web.3` (the newest task in that slot),
+/// `web.<node>` for a global service, or `web.3.<id>`.
 pub(crate) fn task<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Task>, ApiError> {
     let reference = Reference { noun: "task", text: reference };
     let whole = reference.text.parse().ok().and_then(|id: TaskId| view.task(id)).or_else(|| by_name(view, reference.text));
@@ -85,13 +88,13 @@ pub(crate) fn task<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Task>,
     }
 }
 
-/// What users mean where they may name a service or a task.
+/// The result of resolving a reference that may be a service or a task.
 pub(crate) enum Meant<'v> {
     Service(&'v Arc<Service>),
     Task(&'v Arc<Task>),
 }
 
-/// A name is a service's before it is a task's: `web`, then `web.3`.
+/// Finds a service (`web`), or else a task (`web.3`).
 pub(crate) fn service_or_task<'v>(view: &'v View, reference: &str) -> Result<Meant<'v>, ApiError> {
     match service(view, reference) {
         Err(error) if error.kind == Kind::NotFound => {}
@@ -103,7 +106,7 @@ pub(crate) fn service_or_task<'v>(view: &'v View, reference: &str) -> Result<Mea
     }
 }
 
-/// Service names are DNS labels: the first dot ends them.
+/// Finds a task by name. Service names are DNS labels, so the first dot ends the service name.
 fn by_name<'v>(view: &'v View, name: &str) -> Option<&'v Arc<Task>> {
     let (name, rest) = name.split_once('.')?;
     let service = view.service_by_name(name)?.id;
@@ -119,7 +122,7 @@ fn by_name<'v>(view: &'v View, name: &str) -> Option<&'v Arc<Task>> {
     view.tasks_of_slot(service, 0).filter(|task| task.node == Some(node)).max_by(newest)
 }
 
-/// What the user wrote, and for what.
+/// A user's reference and the kind of object that it should refer to.
 #[derive(Clone, Copy)]
 struct Reference<'a> {
     noun: &'static str,
@@ -127,12 +130,12 @@ struct Reference<'a> {
 }
 
 impl<'a> Reference<'a> {
-    /// The text as the beginning of an id; an empty one means nothing rather than everything.
+    /// Returns the text as an id prefix. An empty reference matches nothing rather than everything.
     fn prefix(self) -> Result<&'a str, ApiError> {
         if self.text.is_empty() { Err(self.missing()) } else { Ok(self.text) }
     }
 
-    /// The only one of `matches`.
+    /// Returns the only match, or an error if there are none or several.
     fn only<'v, T>(self, matches: impl Iterator<Item = &'v Arc<T>>, name: impl Fn(&Arc<T>) -> String) -> Result<&'v Arc<T>, ApiError> {
         let found: Vec<&Arc<T>> = matches.take(CANDIDATES).collect();
         match found.as_slice() {
@@ -140,8 +143,8 @@ impl<'a> Reference<'a> {
             [one] => Ok(one),
             several => {
                 let candidates: Vec<String> = several.iter().map(|one| name(one)).collect();
-                let message = format!("`{}` may be any of several {}s: {}", self.shown(), self.noun, candidates.join(", "));
-                Err(ApiError::new(Kind::Invalid, code::AMBIGUOUS, message).hint("give more characters of the id"))
+                let message = format!("`{}` is ambiguous because it matches several {}s: {}", self.shown(), self.noun, candidates.join(", "));
+                Err(ApiError::new(Kind::Invalid, code::AMBIGUOUS, message).hint("use a longer id prefix"))
             }
         }
     }

@@ -1,4 +1,5 @@
-//! What holds for all routes: read as a whole, and written as a whole by who has seen the newest.
+//! Control methods for the settings that apply to all routes. They are read and replaced as a
+//! whole, and a write must be based on the latest version.
 
 use cluster_api::{ApiError, pb};
 use cluster_decide::{routes, validate};
@@ -19,12 +20,12 @@ pub(super) async fn set(core: &Core, key: Key, by: &By, request: pb::SetRoutingR
     let routing = Routing::try_from(needed("routing", request.routing)?)?;
     let view = core.read_current().await?;
     if version(&view) != request.expect && view.request(key.request()).is_none() {
-        return Err(ApiError::conflict("somebody else has changed the settings of routes meanwhile").hint("type it again"));
+        return Err(ApiError::conflict("the route settings were changed by another request").hint("run the command again"));
     }
     let goes = |name: &&str| routes::routing(&view).chains.contains_key(*name) && !routing.chains.contains_key(*name);
     if let Some((service, name)) = routes::all(&view).find_map(|(service, route)| Some((service, route.chain.uses().find(goes)?))) {
         return Err(
-            ApiError::precondition(format!("a route of service {} uses `{name}`", service.spec.name)).hint("take it out there first")
+            ApiError::precondition(format!("a route of service {} uses `{name}`", service.spec.name)).hint("remove it from that route first")
         );
     }
     let content = Content::Routing(routing);

@@ -1,4 +1,4 @@
-//! Services: create, update, remove, list.
+//! Control methods to create, update, remove and list services.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::core::{Core, Freshness};
 use crate::request::Key;
 use crate::tally::ServiceTally;
 
-/// A new service. Its name must be free, its spec must make sense.
+/// Creates a service. Its spec must be valid, and its name must not be in use.
 pub(super) async fn create(
     core: &Core,
     key: Key,
@@ -43,7 +43,7 @@ pub(super) async fn create(
     Ok(pb::CreateServiceResponse { service: Some(created(&view, id)?), warnings })
 }
 
-/// Another spec for a service.
+/// Replaces the spec of a service.
 pub(super) async fn update(
     core: &Core,
     key: Key,
@@ -67,7 +67,8 @@ pub(super) async fn update(
     Ok(pb::UpdateServiceResponse { service: Some(created(&view, id)?), warnings })
 }
 
-/// Back to an earlier spec of its history. Number 0 is the newest earlier one that makes a difference.
+/// Rolls a service back to a revision in its history. Revision 0 selects the newest earlier
+/// revision that differs from the current spec.
 pub(super) async fn roll_back(
     core: &Core,
     key: Key,
@@ -91,14 +92,14 @@ fn found(view: &View, service: &Service, number: u64) -> Result<Version, ApiErro
     revision::find(view, service, number).ok_or_else(|| {
         let name = &service.spec.name;
         let message = match number {
-            0 => format!("service `{name}` has no earlier revision to go back to"),
+            0 => format!("service `{name}` has no earlier revision to roll back to"),
             number => format!("service `{name}` has no revision {number}"),
         };
         ApiError::new(Kind::NotFound, code::NOT_FOUND, message).hint(format!("`cluster service history {name}` lists its revisions"))
     })
 }
 
-/// Pauses, resumes or promotes the update that is under way.
+/// Pauses, resumes or promotes the update in progress.
 pub(super) async fn steer(core: &Core, key: Key, request: pb::SteerUpdateRequest) -> Result<pb::SteerUpdateResponse, ApiError> {
     let steer = pb::Steer::try_from(request.steer).map_err(|_| FieldError::new("steer", "is not a known value"))?.into();
     let view = core.read_current().await?;
@@ -108,7 +109,7 @@ pub(super) async fn steer(core: &Core, key: Key, request: pb::SteerUpdateRequest
     Ok(pb::SteerUpdateResponse { service: Some(created(&view, id)?) })
 }
 
-/// Removes a service; its tasks are stopped and removed by the deciders.
+/// Removes a service. The leader loop then stops and removes its tasks.
 pub(super) async fn remove(core: &Core, key: Key, request: pb::RemoveServiceRequest) -> Result<pb::RemoveServiceResponse, ApiError> {
     let view = core.read_current().await?;
     let id = match reference::service(&view, &request.reference) {
@@ -122,7 +123,8 @@ pub(super) async fn remove(core: &Core, key: Key, request: pb::RemoveServiceRequ
     Ok(pb::RemoveServiceResponse { id: id.to_string() })
 }
 
-/// All services by id, or one. `ID@VERSION` means a service with nothing but that spec of it.
+/// Lists all services, ordered by id, or the one that the request refers to. The reference
+/// `ID@VERSION` returns only that spec version of the service.
 pub(super) async fn list(core: &Core, request: pb::ListServicesRequest) -> Result<(pb::ListServicesResponse, Freshness), ApiError> {
     let after = page::after::<ServiceId>(&request.page_token)?;
     let (view, freshness) = core.read().await;
@@ -138,14 +140,15 @@ pub(super) async fn list(core: &Core, request: pb::ListServicesRequest) -> Resul
     Ok((pb::ListServicesResponse { services: page.items, next_page_token: page.next }, freshness))
 }
 
-/// A spec is kept while a revision or a task names it, also when its service is gone.
+/// Resolves `ID@VERSION`. A spec is kept while a revision or a task refers to it, even after its
+/// service was removed.
 fn as_it_was(view: &View, reference: &str) -> Option<Service> {
     let (id, version) = reference.split_once('@')?;
     let (id, spec_version) = (id.parse().ok()?, Version(version.parse().ok()?));
     Some(Service { spec_version, ..Service::new(id, ServiceSpec::clone(view.spec(id, spec_version)?), Author::default()) })
 }
 
-/// A service with what only the leader counts.
+/// Builds the API message for a service, with its task counts, warnings and history.
 fn message(view: &View, service: &Service, conflicts: &Conflicts<'_>) -> pb::Service {
     let ServiceTally { wanted, serving: running, .. } = ServiceTally::of(view, service);
     let updated = service.update.as_ref().map_or(0, |_| updated(view, service));
@@ -155,7 +158,8 @@ fn message(view: &View, service: &Service, conflicts: &Conflicts<'_>) -> pb::Ser
     pb::Service { running, wanted, updated: updated as u64, port_conflicts, progress, history: history(view, service), ..service.into() }
 }
 
-/// How many tasks serve that are as the current spec wants them: those from before it was scaled are.
+/// Returns the number of serving tasks that match the current spec. Tasks created before a scaling
+/// still match.
 fn updated(view: &View, service: &Service) -> usize {
     let mut is_current = BTreeMap::new();
     let serves = |task: &&Arc<Task>| {
@@ -165,7 +169,7 @@ fn updated(view: &View, service: &Service) -> usize {
     view.tasks_of_service(service.id).filter(serves).count()
 }
 
-/// The revisions with the images of their specs.
+/// Returns the revisions of a service, each with its image.
 fn history(view: &View, service: &Service) -> Vec<pb::Revision> {
     let image = |version| view.spec(service.id, version).map(|spec| spec.task.container.image.clone()).unwrap_or_default();
     let message = |revision: &Revision| pb::Revision { image: image(revision.spec_version), ..revision.into() };
@@ -177,7 +181,8 @@ fn created(view: &View, id: ServiceId) -> Result<pb::Service, ApiError> {
     Ok(message(view, service, &Conflicts::of(view)))
 }
 
-/// Takes a spec as that of a new service, or as the next one of a service: it gets the routes of its labels, and must make sense. Gives notes.
+/// Adds the routes defined by a spec's labels and validates the spec, either as a new service or as
+/// an update of `of`. Returns the warnings.
 pub(super) fn accept(view: &View, spec: &mut ServiceSpec, of: Option<&Service>) -> Result<Vec<String>, ApiError> {
     let (notes, mut problems) = labels::honour(view, spec, None);
     problems.extend(of.map_or_else(|| validate::service(spec), |service| validate::update(&service.spec, spec)));
@@ -189,7 +194,7 @@ pub(super) fn accept(view: &View, spec: &mut ServiceSpec, of: Option<&Service>) 
     Ok(notes)
 }
 
-/// A spec as it came, with the secrets and configs that it names found.
+/// Converts a spec from a request, and resolves its references to secrets and configs.
 pub(super) fn spec(view: &View, spec: Option<pb::ServiceSpec>) -> Result<ServiceSpec, ApiError> {
     let spec = needed("spec", spec)?;
     let mut spec = ServiceSpec::try_from(spec).map_err(|error| error.within("spec"))?;
@@ -197,7 +202,7 @@ pub(super) fn spec(view: &View, spec: Option<pb::ServiceSpec>) -> Result<Service
     Ok(spec)
 }
 
-/// Every problem at once, with the field that it is in.
+/// Returns an error that lists all validation problems with their fields, if there are any.
 fn sound(problems: Vec<Problem>) -> Result<(), ApiError> {
     if problems.is_empty() {
         return Ok(());
@@ -205,13 +210,14 @@ fn sound(problems: Vec<Problem>) -> Result<(), ApiError> {
     Err(ApiError::invalid(problems.into_iter().map(|problem| FieldError::new(problem.field, problem.reason).within("spec")).collect()))
 }
 
-/// Said before it is proposed, though apply has the last word: most name clashes are old ones.
+/// Checks the name before proposing, which catches most conflicts. Apply performs the authoritative
+/// check.
 fn free(view: &View, name: &str) -> Result<(), ApiError> {
     match view.service_by_name(name) {
         Some(holder) => {
             let message = format!("the name `{name}` is taken by service {}", holder.id.short());
             Err(ApiError::new(Kind::Conflict, code::NAME_TAKEN, message)
-                .hint("choose another name, or change that service with `cluster service update`"))
+                .hint("choose another name, or update the existing service with `cluster service update`"))
         }
         None => Ok(()),
     }

@@ -1,5 +1,6 @@
-//! Stacks: all services and networks of an application at once. What has to change is decided by `cluster_decide::stack`; secrets and configs
-//! are written before, and a service names their newest versions.
+//! Deploys a stack: all services and networks of an application at once. `cluster_decide::stack`
+//! computes the changes. Secrets and configs are written beforehand, and the services refer to
+//! their latest versions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +18,10 @@ use super::{image_volumes, named, network, preview, service};
 use crate::core::Core;
 use crate::request::Key;
 
-/// Services that an error names at most.
+/// The maximum number of services named in an error.
 const NAMED: usize = 10;
 
-/// Makes the stack what the request says, or plans it.
+/// Deploys a stack, or only returns the plan if the request asks for that.
 pub(super) async fn deploy(core: &Core, key: Key, by: &By, request: pb::DeployStackRequest) -> Result<pb::DeployStackResponse, ApiError> {
     if request.name.is_empty() {
         return Err(FieldError::new("name", "is missing").into());
@@ -39,7 +40,7 @@ pub(super) async fn deploy(core: &Core, key: Key, by: &By, request: pb::DeploySt
     let (view, written) = stack::with_values(&view, &values(&request)?, key.request().bits()).map_err(refused)?;
     let mut wish = read(&view, &request)?;
     let mut warnings = wish.honour_labels(&view).map_err(refused)?;
-    // What is refused anyway asks no registry.
+    // Validate first, so that an invalid request causes no registry lookups.
     decide(&view, &wish)?;
     let unbuilt = unbuilt(&view, &request, &wish);
     let how = request.resolve.map_or(pb::Resolve::Always, |_| request.resolve());
@@ -49,7 +50,9 @@ pub(super) async fn deploy(core: &Core, key: Key, by: &By, request: pb::DeploySt
     let mut plan = if request.plan_only {
         decide(&view, &wish)?
     } else {
-        // Registries take their time, and somebody else may have deployed the stack: what two plans change apart would be a stack of nobody's.
+        // Registry lookups are slow, so another deploy of the stack may have run meanwhile.
+        // Serialize deploys and plan again, because two independent plans would produce a mix of
+        // both stacks.
         let _turn = core.deploys.lock().await;
         let view = core.read_settled().await?;
         if view.request(key.request()).is_some() {
@@ -59,7 +62,7 @@ pub(super) async fn deploy(core: &Core, key: Key, by: &By, request: pb::DeploySt
         if !plan.changes.is_empty()
             && let Err(error) = core.propose(key, plan.changes.clone()).await
         {
-            // Somebody may have changed a service since the look at the state.
+            // Report a conflict if a service was changed after the state was read.
             unchanged(&*core.read_current().await?, &request.name, view.index())?;
             return Err(error);
         }
@@ -69,18 +72,19 @@ pub(super) async fn deploy(core: &Core, key: Key, by: &By, request: pb::DeploySt
     Ok(answer(index, &plan, warnings))
 }
 
-/// Whether the caller may change what is there into what is to be.
+/// Checks that the caller is authorized for both the existing and the requested service specs.
 fn permitted(by: &By, view: &View, wish: &Wish) -> Result<(), ApiError> {
     let old = wish.services.iter().filter_map(|service| known(view, wish, service)).map(|service| &*service.spec);
     wish.services.iter().map(|service| &service.spec).chain(old).try_for_each(|spec| by.may_touch(spec))
 }
 
-/// The service of the stack that is there already.
+/// Returns the existing service of the stack with the same name.
 fn known<'v>(view: &'v View, wish: &Wish, service: &ServiceWish) -> Option<&'v Service> {
     view.service_by_name(&service.spec.name).filter(|known| stack::is_of(known, &wish.name)).map(|known| &**known)
 }
 
-/// The images that the stack builds itself and that the cluster does not have yet. Their names are private, so no registry is asked about them.
+/// Returns the images that the stack builds itself and that the cluster does not have yet. Their
+/// names are private, so they are never looked up in a registry.
 fn unbuilt(view: &View, request: &pb::DeployStackRequest, wish: &Wish) -> BTreeSet<String> {
     let built = request.services.iter().zip(&wish.services).filter(|(asked, _)| asked.is_built);
     let is_missing = |image: &&String| image.parse::<ImageRef>().is_ok_and(|image| images::meaning(view, &image).is_none());
@@ -97,10 +101,11 @@ fn refused(problems: Vec<Problem>) -> ApiError {
     ApiError::invalid(problems.into_iter().map(named::field).collect())
 }
 
-/// The secrets and configs that are to be written before. Only a plan may count on them.
+/// Returns the secrets and configs that will be written before the deploy. Only a plan may rely on
+/// them.
 fn values(request: &pb::DeployStackRequest) -> Result<Vec<(ValueKind, String)>, ApiError> {
     if !request.plan_only && !request.values.is_empty() {
-        return Err(FieldError::new("values", "are for a plan: write them before the deploy").into());
+        return Err(FieldError::new("values", "are only allowed in a plan: write the secrets and configs before deploying").into());
     }
     let read = |value: &pb::StackValue| {
         let kind = pb::ValueKind::try_from(value.kind).map_err(|_| FieldError::new("values.kind", "is not a known value"))?;
@@ -109,13 +114,14 @@ fn values(request: &pb::DeployStackRequest) -> Result<Vec<(ValueKind, String)>, 
     request.values.iter().map(read).collect()
 }
 
-/// Who has seen a plan deploys that, and no other.
+/// Checks that the stack has not changed since index `seen`, so that a deploy applies exactly the
+/// plan that the user reviewed.
 fn unchanged(view: &View, name: &str, seen: Version) -> Result<(), ApiError> {
     let changed = if seen == Version::default() { Vec::new() } else { stack::changed_since(view, name, seen) };
     let changed: Vec<&str> = changed.iter().map(String::as_str).collect();
     let Some(changed) = network::some_of(&changed, NAMED) else { return Ok(()) };
-    let message = format!("somebody else has changed stack {name} since the plan was made: {changed}");
-    Err(ApiError::new(Kind::Conflict, code::CHANGED, message).hint("look at the new plan: cluster plan"))
+    let message = format!("stack {name} was changed by another request after the plan was made: {changed}");
+    Err(ApiError::new(Kind::Conflict, code::CHANGED, message).hint("review the new plan: cluster plan"))
 }
 
 fn read(view: &View, request: &pb::DeployStackRequest) -> Result<Wish, ApiError> {
@@ -139,7 +145,7 @@ fn read(view: &View, request: &pb::DeployStackRequest) -> Result<Wish, ApiError>
     })
 }
 
-/// `index` is that of the state that the plan was made on.
+/// Builds the response. `index` is the log index of the state that the plan is based on.
 fn answer(index: Version, plan: &Plan, warnings: Vec<String>) -> pb::DeployStackResponse {
     pb::DeployStackResponse { steps: plan.steps.iter().map(step).collect(), index: index.0, warnings }
 }

@@ -1,5 +1,6 @@
-//! Summons a node for a caller who wants something of one of its containers, or of its daemon. The manager that he asked has the leader do it, for
-//! that one finds the task and has a session with its node. They meet in the relay.
+//! Sends connect-back requests to nodes, for callers that need to reach a container or a daemon.
+//! The manager that received the call delegates this to the leader, which resolves the task and has
+//! a session with its node. The node then connects to the first manager's relay.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,23 +23,25 @@ use crate::forward::Forward;
 use crate::relay::{self, Visit};
 use crate::sessions::Handle;
 
-/// How long a node that is thought to be there may take to find a new leader. The manager that was asked waits a little longer.
+/// How long to wait for a node that is presumed up to connect to a new leader. The manager that
+/// received the call waits slightly longer.
 const COMING: Duration = Duration::from_secs(1);
 
-/// Has the leader summon, whoever leads. The node comes to this manager and names `id`.
+/// Asks the leader to send a connect-back request. The node then connects to this manager and
+/// presents `id`.
 pub(super) async fn by_leader(control: &ControlService, caller: Caller, id: &str, errand: pb::Errand) -> Result<pb::Reached, Status> {
     let core = &control.core;
     let view = core.raft.view();
     let own =
-        view.node(core.node).and_then(|node| node.manager.as_ref()).ok_or_else(|| Status::unavailable("this manager has no seat yet"))?;
+        view.node(core.node).and_then(|node| node.manager.as_ref()).ok_or_else(|| Status::unavailable("this manager is not a raft member yet"))?;
     let request = pb::SummonRequest { request_id: id.to_owned(), manager: own.address.to_string(), errand: Some(errand) };
     let mut request = Request::new(request);
     request.extensions_mut().insert(caller);
     let answer = ControlClient::new(Forward::new(core, ControlServer::new(control.clone()))).summon(request).await?.into_inner();
-    answer.reached.ok_or_else(|| Status::internal("the leader summoned nobody"))
+    answer.reached.ok_or_else(|| Status::internal("the leader's response does not identify a node"))
 }
 
-/// The leader's part: finds the task that a caller means, and has its node come to him.
+/// Runs on the leader: resolves the caller's target and asks its node to connect back.
 pub(super) async fn summon(core: &Core, by: &By, request: pb::SummonRequest) -> Result<pb::SummonResponse, ApiError> {
     let mut errand = needed("errand", request.errand)?;
     let volume = volume::find(core, &mut errand).await?;
@@ -56,7 +59,7 @@ pub(super) async fn summon(core: &Core, by: &By, request: pb::SummonRequest) -> 
         _ => container(&view, by, &errand.reference)?,
     };
     if matches!(errand.what, Some(What::RemoveVolume(_))) {
-        return Err(ApiError::precondition("a volume is removed by the leader").hint("cluster volume rm NAME"));
+        return Err(ApiError::precondition("a volume cannot be removed through a relay request").hint("use `cluster volume rm NAME`"));
     }
     let summons = pb::Summons { id: request.request_id, manager: request.manager, task: reached.task.clone(), errand: Some(errand) };
     let sent = session(core, node).await.is_some_and(|session| session.send(Item::Summons(summons)));
@@ -65,15 +68,16 @@ pub(super) async fn summon(core: &Core, by: &By, request: pb::SummonRequest) -> 
     }
     let who = if reached.task.is_empty() { String::new() } else { format!("{} runs on ", reached.task_name) };
     let what = format!("{who}{}, which is not connected", reached.node_hostname);
-    Err(ApiError::unavailable(what).hint("try again in a moment, or name another task: see `cluster service ps`"))
+    Err(ApiError::unavailable(what).hint("try again in a moment, or choose another task from `cluster service ps`"))
 }
 
-/// An errand of the leader's own to a node, to its end.
+/// Sends a relay request from the leader itself to a node, and waits for it to complete.
 pub(super) async fn run(control: &ControlService, node: &Node, what: What) -> Result<(), ApiError> {
     relay::done(call(control, node, what).await?).await
 }
 
-/// A node comes for an errand of the leader's own.
+/// Asks a node to connect back for a relay request from the leader itself, and returns the
+/// connection.
 pub(super) async fn call(control: &ControlService, node: &Node, what: What) -> Result<Visit, ApiError> {
     let core = &control.core;
     let view = core.raft.view();
@@ -87,20 +91,20 @@ pub(super) async fn call(control: &ControlService, node: &Node, what: What) -> R
     relay::call(&control.relay, node.id, summon).await
 }
 
-/// A node itself.
+/// Resolves a reference to a node's daemon.
 fn daemon<'v>(view: &'v View, text: &str) -> Result<(&'v Node, pb::Reached), ApiError> {
     let node = reference::node(view, text)?;
     let hostname = node.description.hostname.clone();
     Ok((node, pb::Reached { node: node.id.to_string(), node_hostname: hostname, ..Default::default() }))
 }
 
-/// The container of a task that runs, and its node.
+/// Resolves a reference to the container of a running task, and its node.
 fn container<'v>(view: &'v View, by: &By, text: &str) -> Result<(&'v Node, pb::Reached), ApiError> {
     let task = running(view, text)?;
     view.spec_of(task).map_or(Ok(()), |spec| by.may_touch(spec))?;
     let service = view.service(task.service).map(|service| service.spec.name.clone()).unwrap_or_default();
     let name = task.name(&service);
-    let node = task.node.and_then(|node| view.node(node)).ok_or_else(|| ApiError::precondition(format!("{name} has no node")))?;
+    let node = task.node.and_then(|node| view.node(node)).ok_or_else(|| ApiError::precondition(format!("{name} is not assigned to a node")))?;
     let hostname = node.description.hostname.clone();
     let container = view.spec_of(task).map(|spec| &spec.task.container);
     let reached = pb::Reached {
@@ -114,7 +118,8 @@ fn container<'v>(view: &'v View, by: &By, text: &str) -> Result<(&'v Node, pb::R
     Ok((node, reached))
 }
 
-/// The session of a node. After a change of the leader it comes in a moment, and is waited for.
+/// Returns a node's session. Waits briefly, because the node may be reconnecting after a leader
+/// change.
 async fn session(core: &Core, node: &Node) -> Option<Arc<Handle>> {
     let comes = matches!(node.status.state, NodeState::Unknown | NodeState::Ready);
     let until = Instant::now() + if comes { COMING } else { Duration::ZERO };
@@ -126,7 +131,8 @@ async fn session(core: &Core, node: &Node) -> Option<Arc<Handle>> {
     }
 }
 
-/// The task that is named, or one of a service: one that serves before one that only runs.
+/// Returns the named task if it is running. For a service, returns one of its running tasks,
+/// preferably a serving one.
 fn running<'v>(view: &'v View, text: &str) -> Result<&'v Task, ApiError> {
     let runs = |task: &&Arc<Task>| task.status.state == TaskState::Running;
     let found = match reference::service_or_task(view, text)? {
@@ -137,6 +143,6 @@ fn running<'v>(view: &'v View, text: &str) -> Result<&'v Task, ApiError> {
         }
     };
     let service = text.split('.').next().unwrap_or(text);
-    let missing = || ApiError::precondition(format!("no container of {text} runs")).hint(format!("see why: cluster service ps {service}"));
+    let missing = || ApiError::precondition(format!("{text} has no running container")).hint(format!("see why: cluster service ps {service}"));
     found.map(|task| &**task).ok_or_else(missing)
 }

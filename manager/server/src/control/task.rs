@@ -1,4 +1,4 @@
-//! Tasks: list, by service, by node, or one.
+//! The control method that lists tasks, optionally filtered by service, node or reference.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use cluster_types::{NodeId, ServiceId, Task, TaskId};
 use super::{page, reference};
 use crate::core::{Core, Freshness};
 
-/// The tasks for which all that is given holds, by id.
+/// Lists the tasks that match all given filters, ordered by id.
 pub(super) async fn list(core: &Core, request: pb::ListTasksRequest) -> Result<(pb::ListTasksResponse, Freshness), ApiError> {
     let after = page::after::<TaskId>(&request.page_token)?;
     let (view, freshness) = core.read().await;
@@ -25,7 +25,7 @@ pub(super) async fn list(core: &Core, request: pb::ListTasksRequest) -> Result<(
     Ok((pb::ListTasksResponse { tasks: page.items, next_page_token: page.next }, freshness))
 }
 
-/// The tasks among which to look, in the order of their ids.
+/// Returns the tasks to filter, ordered by id, using the narrowest index.
 fn chosen(view: &View, service: Option<ServiceId>, node: Option<NodeId>) -> Vec<&Arc<Task>> {
     match (service, node) {
         (Some(service), _) => {
@@ -42,7 +42,7 @@ fn named<T>(reference: &str, resolve: impl FnOnce(&str) -> Result<T, ApiError>) 
     if reference.is_empty() { Ok(None) } else { resolve(reference).map(Some) }
 }
 
-/// A task with the names of what it belongs to.
+/// Builds the API message for a task, with its service name, hostname, image and ports.
 fn message(view: &View, task: &Arc<Task>) -> pb::Task {
     let explained = view.explained(task);
     let task = &*explained;

@@ -1,4 +1,5 @@
-//! Access tokens: made here, shown once. `register` says what each is worth.
+//! Control methods for access tokens. A token's text is shown only once, at creation. `identities`
+//! determines what a token grants.
 
 use std::time::Duration;
 
@@ -13,12 +14,12 @@ use crate::core::{Core, Freshness, in_cluster};
 use crate::register;
 use crate::request::Key;
 
-/// A new token and its text. Nobody but its holder has that afterwards.
+/// Creates a token and returns its text. Only a digest of the secret is stored.
 pub(super) async fn create(core: &Core, key: Key, by: &By, request: pb::CreateTokenRequest) -> Result<pb::CreateTokenResponse, ApiError> {
     let access = pb::Access::try_from(request.access).map_err(|_| FieldError::new("access", "is not a known value"))?.into();
     let life = request.life_ms.map(Duration::from_millis);
     if life.is_some_and(|life| life > limits::DURATION_MAX || life.is_zero()) {
-        return Err(FieldError::new("life_ms", "must be more than nothing and at most a year").into());
+        return Err(FieldError::new("life_ms", "must be greater than 0 and at most 1 year").into());
     }
     let view = core.read_current().await?;
     let authority = &in_cluster(&view)?.ca;
@@ -27,12 +28,14 @@ pub(super) async fn create(core: &Core, key: Key, by: &By, request: pb::CreateTo
     let expires = life.map(|life| Timestamp(core.clock.wall().0.saturating_add(u64::try_from(life.as_millis()).unwrap_or(u64::MAX))));
     let permit = Permit { access, digest: register::digest(secret), expires };
     let token = named::create(core, key, &request.name, by.author(String::new())?, Content::Token(permit)).await?;
-    // The other managers hear of it before its holder can come to them.
+    // This barrier propagates the commit to the other managers before the token's holder can
+    // contact them.
     core.read_current().await?;
     Ok(pb::CreateTokenResponse { token: Some(token), text: AccessToken { access, ca_digest, secret }.to_string() })
 }
 
-/// The secret follows from the request and from what only managers know: a request that is tried again gives the same token.
+/// Derives the token's secret from the request id and the CA key, which only managers have. A
+/// retried request therefore returns the same token.
 fn secret(authority: &str, key: Key) -> u128 {
     let mut hash = Sha256::new();
     for text in ["access token", authority, &key.request().to_string()] {

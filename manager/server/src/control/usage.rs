@@ -1,4 +1,5 @@
-//! What nodes, services or tasks use: which nodes are asked, and for which containers. They answer for themselves.
+//! Resource usage of nodes, services and tasks. This module selects the nodes and containers to
+//! query, and each node reports its own usage.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,14 +13,14 @@ use super::reference::{self, Meant};
 use crate::core::Core;
 use crate::usage::{self, Answers};
 
-/// The answers of the nodes that a request concerns.
+/// Opens a stream of the responses from the nodes that a request concerns.
 pub(super) async fn open(core: &Arc<Core>, request: &pb::UsageRequest) -> Result<Answers, Status> {
     core.term().ok_or_else(|| core.not_leading())?;
     let view = core.read_current().await?;
     usage::ask(core, wanted(&view, request)?)
 }
 
-/// The nodes that keep volumes, with the names of these.
+/// Returns a query for each node that stores local volumes, with the names of those volumes.
 fn volumes(view: &View) -> BTreeMap<NodeId, pb::UsageWanted> {
     let mut wanted: BTreeMap<NodeId, pb::UsageWanted> = BTreeMap::new();
     for named in view.named_of(NamedKind::Volume, "") {
@@ -31,7 +32,7 @@ fn volumes(view: &View) -> BTreeMap<NodeId, pb::UsageWanted> {
     wanted
 }
 
-/// What each node is asked for.
+/// Returns the query for each node.
 fn wanted(view: &View, request: &pb::UsageRequest) -> Result<BTreeMap<NodeId, pb::UsageWanted>, Status> {
     if request.volumes {
         return Ok(volumes(view));

@@ -1,5 +1,6 @@
-//! Secrets and configs: make one, write another version of it, remove, list. A new version reaches the services that use it as an update of
-//! theirs. What is in a secret is in no answer.
+//! Control methods to create, update, remove and list secrets and configs. A new version is rolled
+//! out as an update of each service that uses it. No response ever contains the content of a
+//! secret.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use super::{named, page, reference};
 use crate::core::{Core, Freshness};
 use crate::request::Key;
 
-/// A new one, with its first version.
+/// Creates a secret or config with its first version.
 pub(super) async fn create(core: &Core, key: Key, by: &By, request: pb::CreateValueRequest) -> Result<pb::CreateValueResponse, ApiError> {
     let kind = kind(request.kind)?;
     sound(kind, request.is_template, &request.data)?;
@@ -32,7 +33,8 @@ pub(super) async fn create(core: &Core, key: Key, by: &By, request: pb::CreateVa
     Ok(pb::CreateValueResponse { value: Some(message(&view, made)) })
 }
 
-/// Another version, unless the newest says the same. Then the services that use it and have another one, also those that an earlier try left.
+/// Adds a version, unless the latest one has the same content. Then updates the services that use
+/// another version, including any that an earlier attempt missed.
 pub(super) async fn write(core: &Core, key: Key, by: &By, request: pb::WriteValueRequest) -> Result<pb::WriteValueResponse, ApiError> {
     let kind = kind(request.kind)?;
     let author = by.author(request.message)?;
@@ -40,7 +42,8 @@ pub(super) async fn write(core: &Core, key: Key, by: &By, request: pb::WriteValu
     let named = Arc::clone(reference::named(&view, kind.into(), &request.reference)?);
     let Content::Value(values) = &named.content else { return Err(ApiError::not_found(kind.noun(), &request.reference)) };
     sound(kind, values.is_template, &request.data)?;
-    // What a service gets as a file may be its program.
+    // A file mounted into a service may be code that it runs, so the caller must be authorized for
+    // that service.
     users(&view, named.id).try_for_each(|service| by.may_touch(&service.spec))?;
     let newest = values.newest().map(|value| (value.number, value.data.bytes())).unwrap_or_default();
     let is_new = newest.1 != request.data;
@@ -71,7 +74,7 @@ fn has_other(spec: &ServiceSpec, object: NamedId, number: u64) -> bool {
     spec.task.container.values.iter().any(|mount| mount.object == object && mount.number != number)
 }
 
-/// Removes one that nothing uses.
+/// Removes a secret or config that is not in use.
 pub(super) async fn remove(core: &Core, key: Key, request: pb::RemoveValueRequest) -> Result<pb::RemoveNamedResponse, ApiError> {
     let kind = kind(request.kind)?;
     let view = core.read_current().await?;
@@ -88,10 +91,11 @@ fn in_use(kind: ValueKind, name: &str, users: &[&str]) -> ApiError {
     let noun = kind.noun();
     let message = format!("{noun} `{name}` is used by {}", users.join(", "));
     let first = users.first().copied().unwrap_or_default();
-    ApiError::new(Kind::Precondition, code::PRECONDITION, message).hint(format!("cluster service update --{noun}-rm {name} {first}"))
+    ApiError::new(Kind::Precondition, code::PRECONDITION, message).hint(format!("remove it from the service first: cluster service update --{noun}-rm {name} {first}"))
 }
 
-/// All of a kind by name, or one, with who uses them.
+/// Lists all secrets or configs by name, or the one that the request refers to, with the services
+/// that use them.
 pub(super) async fn list(core: &Core, request: pb::ListValuesRequest) -> Result<(pb::ListNamedResponse, Freshness), ApiError> {
     let kind = kind(request.kind)?.into();
     let (view, freshness) = core.read().await;
@@ -118,7 +122,7 @@ fn used(service: &Service, object: NamedId) -> impl Iterator<Item = (&str, u64)>
     mounts.map(|mount| (service.spec.name.as_str(), mount.number))
 }
 
-/// What is in a version of a config.
+/// Returns the content of a version of a config.
 pub(super) async fn read(core: &Core, request: pb::ReadConfigRequest) -> Result<(pb::ReadConfigResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
     let named = reference::named(&view, ValueKind::Config.into(), &request.reference)?;
@@ -126,18 +130,19 @@ pub(super) async fn read(core: &Core, request: pb::ReadConfigRequest) -> Result<
     Ok((pb::ReadConfigResponse { data: value.data.bytes().to_vec(), number: value.number }, freshness))
 }
 
-/// A version by its number; 0 is the newest.
+/// Returns the version with the given number, or the latest version for 0.
 fn version(named: &Named, number: u64) -> Result<&Value, ApiError> {
     let Content::Value(values) = &named.content else { return Err(ApiError::not_found("version", &named.name)) };
     let found = if number == 0 { values.newest() } else { values.version(number) };
     found.ok_or_else(|| {
         let kept: Vec<String> = values.versions.iter().map(|value| value.number.to_string()).collect();
         let message = format!("{} `{}` has no version {number}", values.kind.noun(), named.name);
-        ApiError::new(Kind::NotFound, code::NOT_FOUND, message).hint(format!("these are kept: {}", kept.join(", ")))
+        ApiError::new(Kind::NotFound, code::NOT_FOUND, message).hint(format!("available versions: {}", kept.join(", ")))
     })
 }
 
-/// Finds what a spec names by name alone, and the newest version where it names none.
+/// Resolves a spec's secret and config references: looks up ids by name, and selects the latest
+/// version where none is given.
 pub(super) fn resolve(view: &View, spec: &mut ServiceSpec) -> Result<(), ApiError> {
     spec.task.container.values.iter_mut().try_for_each(|mount| found(view, mount))
 }
@@ -145,7 +150,7 @@ pub(super) fn resolve(view: &View, spec: &mut ServiceSpec) -> Result<(), ApiErro
 fn found(view: &View, mount: &mut ValueMount) -> Result<(), ApiError> {
     let noun = mount.kind.noun();
     let named = if mount.object == NamedId::from_bits(0) {
-        let create = format!("cluster {noun} create {} FILE", mount.name);
+        let create = format!("create it first: cluster {noun} create {} FILE", mount.name);
         reference::named(view, mount.kind.into(), &mount.name)
             .map_err(|error| if error.kind == Kind::NotFound { error.hint(create) } else { error })?
     } else {

@@ -1,5 +1,6 @@
-//! Volumes: make one before a task does, remove it with its data, list. The node deletes the data first, and only then the state forgets where it
-//! was: so a removal that breaks off is done again, and nothing is deleted that nobody named.
+//! Control methods to create, remove and list volumes. On removal, the node deletes the data before
+//! the volume is removed from the state. An interrupted removal can therefore be repeated, and data
+//! is only ever deleted on explicit request.
 
 pub(crate) mod moving;
 
@@ -18,7 +19,8 @@ use super::{ControlService, named, page, reference, summon};
 use crate::core::{Core, Freshness};
 use crate::request::Key;
 
-/// A new one. Without a node it gets that of the first task that uses it.
+/// Creates a volume. If no node is given, the volume is placed on the node of the first task that
+/// uses it.
 pub(super) async fn create(core: &Core, key: Key, by: &By, request: pb::CreateVolumeRequest) -> Result<pb::CreateVolumeResponse, ApiError> {
     let view = core.read_current().await?;
     let node = if request.node.is_empty() { None } else { Some(reference::node(&view, &request.node)?.id) };
@@ -32,7 +34,8 @@ pub(super) async fn create(core: &Core, key: Key, by: &By, request: pb::CreateVo
     Ok(pb::CreateVolumeResponse { volume: Some(message(&view, made)) })
 }
 
-/// Removes one that no task uses, with its data, or forgets where that is.
+/// Removes an unused volume and its data. With `only_forget`, removes only the record and leaves
+/// the data in place.
 pub(super) async fn remove(
     control: &ControlService,
     key: Key,
@@ -54,23 +57,25 @@ pub(super) async fn remove(
     }
     let request = pb::RemoveNamedRequest { reference, request_id: String::new() };
     named::remove(&control.core, key, NamedKind::Volume, request).await.map_err(|error| match error.kind {
-        // A task got it since the look at the state.
+        // A task started using the volume after the state was read.
         Kind::Precondition if is_deleted => {
-            ApiError { message: format!("its data is gone, but the volume stays: {}", error.message), ..error }
+            ApiError { message: format!("the volume's data was deleted, but the volume could not be removed: {}", error.message), ..error }
         }
         _ => error,
     })
 }
 
-/// The nodes that keep the data in a folder of their own: one, and those that still have a copy from a move.
+/// Returns the nodes that store the volume in a local directory: its own node, and any that still
+/// have a stale copy from a move.
 fn holders<'v>(view: &'v View, named: &Named) -> impl Iterator<Item = &'v Arc<Node>> + use<'v> {
     let own = named.content.volume().filter(|volume| volume.options.is_empty());
     let nodes: Vec<NodeId> = own.into_iter().flat_map(|volume| volume.node.iter().chain(&volume.remains)).copied().collect();
     nodes.into_iter().filter_map(|node| view.node(node))
 }
 
-/// Finds the volume that an errand is about, for the node that has it: that gets the errand, with the volume's own name. What comes into one that has no
-/// node yet gives it one. For people, the volume.
+/// Resolves the volume of an export or import request, and rewrites the request with the volume's
+/// name and node. An import into a volume that has no node yet assigns one. Returns a description
+/// of the volume for messages.
 pub(super) async fn find(core: &Core, errand: &mut pb::Errand) -> Result<String, ApiError> {
     let (name, comes) = match &mut errand.what {
         Some(What::ExportVolume(wanted)) => (&mut wanted.name, false),
@@ -82,8 +87,8 @@ pub(super) async fn find(core: &Core, errand: &mut pb::Errand) -> Result<String,
     let Content::Volume(volume) = &named.content else { return Err(ApiError::not_found("volume", &errand.reference)) };
     name.clone_from(&named.name);
     if !volume.options.is_empty() {
-        let why = format!("volume `{}` has options, so its data is not in the cluster's keeping", named.name);
-        return Err(ApiError::precondition(why).hint("copy it where it is, or through a container: cluster cp"));
+        let why = format!("volume `{}` has driver options, so the cluster does not manage its data", named.name);
+        return Err(ApiError::precondition(why).hint("copy the data at its source, or through a container with `cluster cp`"));
     }
     if let Some(task) = view.volume_user(named.id).filter(|_| comes) {
         return Err(in_use(&view, named, task));
@@ -100,19 +105,19 @@ pub(super) async fn find(core: &Core, errand: &mut pb::Errand) -> Result<String,
     Ok(format!("volume {}", named.name))
 }
 
-/// Gives a volume without a node the one that has least to do.
+/// Assigns a volume that has no node to the available node with the fewest tasks.
 async fn settle(core: &Core, view: &View, volume: NamedId) -> Result<NodeId, ApiError> {
     let tasks = |node: &Node| view.loads().find(|(id, _)| *id == node.id).map_or(0, |(_, load)| load.tasks);
     let least = view.nodes().filter(|node| node.takes_tasks()).min_by_key(|node| (tasks(node), node.id));
-    let node = least.ok_or_else(|| ApiError::precondition("no node takes a volume now").hint("see all: cluster node ls"))?.id;
+    let node = least.ok_or_else(|| ApiError::precondition("no node is available for the volume").hint("check the nodes: cluster node ls"))?.id;
     core.propose(Key::random(), vec![Change::Named(volume, NamedStep::Place(node))]).await?;
     Ok(node)
 }
 
-/// Nothing is done to data that is on its way to another node.
+/// Fails if the volume is being moved to another node.
 fn rests(named: &Named) -> Result<(), ApiError> {
     let moves = matches!(&named.content, Content::Volume(volume) if volume.moving.is_some());
-    let moving = || ApiError::precondition(format!("volume `{}` moves to another node", named.name)).hint("wait for the end of that");
+    let moving = || ApiError::precondition(format!("volume `{}` is being moved to another node", named.name)).hint("wait for the move to finish");
     if moves { Err(moving()) } else { Ok(()) }
 }
 
@@ -125,25 +130,26 @@ fn in_use(view: &View, named: &Named, task: &Task) -> ApiError {
         Some(node) => {
             let hostname = &node.description.hostname;
             error.hint(format!(
-                "if {hostname} never comes back: cluster node rm --force {hostname}, then cluster volume rm --force {}",
+                "if {hostname} is permanently lost, run `cluster node rm --force {hostname}`, then `cluster volume rm --force {}`",
                 named.name
             ))
         }
         None => error
-            .hint(format!("remove what uses it first: cluster service rm {service}     or fewer of it: cluster service scale {service}=0")),
+            .hint(format!("stop the service first with `cluster service scale {service}=0`, or remove it with `cluster service rm {service}`")),
     }
 }
 
 async fn delete(control: &ControlService, node: &Node, named: &Named) -> Result<(), ApiError> {
     let (name, hostname) = (&named.name, &node.description.hostname);
-    let forget = format!("when {hostname} is back, repeat the command; what gives the data up: cluster volume rm --force {name}");
+    let forget = format!("run the command again when {hostname} is back, or abandon the data: cluster volume rm --force {name}");
     let done = summon::run(control, node, What::RemoveVolume(name.clone())).await;
     done.map_err(|error| {
-        ApiError { message: format!("{hostname} did not delete volume `{name}`: {}", error.message), ..error }.hint(forget)
+        ApiError { message: format!("failed to delete volume `{name}` on {hostname}: {}", error.message), ..error }.hint(forget)
     })
 }
 
-/// All by name, or one, with who uses them.
+/// Lists all volumes by name, or the one that the request refers to, with the tasks and services
+/// that use them.
 pub(super) async fn list(core: &Core, request: pb::ListNamedRequest) -> Result<(pb::ListNamedResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
     let item = |named: &Arc<Named>| (named.key(), message(&view, named));

@@ -1,4 +1,5 @@
-//! Watch: tells that something changed, and at which log index; the receiver lists again. Changes that come together are told once.
+//! Change notifications. A watch reports only that something changed, and at which log index; the
+//! client then lists the objects again. Changes that arrive together are coalesced.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use tonic::Status;
 use super::reference;
 use crate::core::{Core, Term};
 
-/// A stream that begins with the present index and ends when this manager no longer leads.
+/// Opens a stream that starts with the current index and ends when this manager stops leading.
 pub(super) async fn open(
     core: &Arc<Core>,
     request: &pb::WatchRequest,
@@ -34,14 +35,15 @@ struct Watcher {
     core: Arc<Core>,
     term: Term,
     feed: Subscription,
-    /// None for everything.
+    /// The service to watch, or `None` to watch everything.
     service: Option<ServiceId>,
 }
 
 type Step = Option<(Result<pb::WatchResponse, Status>, Option<Watcher>)>;
 
 impl Watcher {
-    /// The next change that matters, and the watcher again; the last message says that another manager leads.
+    /// Returns the next relevant change, and the watcher if the stream continues. The stream ends
+    /// with an error when leadership is lost.
     async fn next(mut self) -> Step {
         loop {
             let message = tokio::select! {

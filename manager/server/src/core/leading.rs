@@ -1,4 +1,4 @@
-//! Who leads, and the term in which this manager does.
+//! Tracks where the leader is, and the term during which this manager leads.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -11,41 +11,42 @@ use tonic::Status;
 
 use super::Core;
 
-/// A term in which this manager leads.
+/// A term during which this manager is the leader.
 #[derive(Debug, Clone)]
 pub(crate) struct Term {
-    /// Raft's number of it.
+    /// The Raft term.
     pub(crate) number: u64,
-    /// The cluster's count of recoveries.
+    /// The cluster's incarnation, which identifies its last recovery.
     pub(crate) incarnation: u64,
-    /// When it began here.
+    /// The time at which this manager began to lead.
     pub(crate) since: Timestamp,
-    /// Ends with the leadership.
+    /// Canceled when this manager stops leading.
     pub(crate) ended: CancellationToken,
 }
 
-/// The present term, while this manager leads.
+/// The current term, while this manager is the leader.
 #[derive(Default)]
 pub(super) struct Leading(RwLock<Option<Term>>);
 
-/// Where the leader is.
+/// The location of the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Leader {
-    /// This manager.
+    /// This manager is the leader.
     Here,
-    /// Another one.
+    /// Another manager is the leader.
     At(SocketAddr),
-    /// Nobody is known to lead, or the new leader is not ready.
+    /// No leader is known, or the new leader is not ready yet.
     Nobody,
 }
 
 impl Core {
-    /// The term in which this manager leads; none when it does not.
+    /// Returns the current term if this manager is the leader.
     pub(crate) fn term(&self) -> Option<Term> {
         self.leading.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// This manager leads from now on. Its clock begins no earlier than the last entry's stamp: delays and deadlines count on that.
+    /// Starts a term as the leader. Advances the clock to at least the timestamp of the last entry,
+    /// which delays and deadlines rely on.
     pub(crate) fn begin_term(&self, number: u64) -> Term {
         let view = self.raft.view();
         self.clock.reach(view.time());
@@ -55,7 +56,7 @@ impl Core {
         term
     }
 
-    /// This manager no longer leads: sessions and readers end, reports that wait are forgotten.
+    /// Ends this manager's term: closes sessions and streams, and discards pending reports.
     pub(crate) fn end_term(&self) {
         let term = self.leading.0.write().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(term) = term {
@@ -66,7 +67,7 @@ impl Core {
         self.reports.clear();
     }
 
-    /// Where the leader is.
+    /// Returns the location of the leader.
     pub(crate) fn leader(&self) -> Leader {
         if let Some(successor) = self.succeeded_by() {
             return Leader::At(successor);
@@ -85,13 +86,14 @@ impl Core {
         leader.is_some_and(|(id, _)| Some(id) == own)
     }
 
-    /// The leader's node.
+    /// Returns the leader's node.
     pub(crate) fn leader_node<'v>(&self, view: &'v View) -> Option<&'v Arc<Node>> {
         let (leader, _) = self.raft.leadership().borrow().leader?;
         view.nodes().find(|node| node.manager.as_ref().is_some_and(|seat| seat.raft_id == leader))
     }
 
-    /// What an agent or reader hears from a manager that does not lead, or no longer: where the leader is.
+    /// Returns the error for an agent or client that reached a manager that is not the leader. It
+    /// includes the leader's address if known.
     pub(crate) fn not_leading(&self) -> Status {
         status::not_leading(match self.leader() {
             Leader::At(address) => Some(address),
@@ -99,7 +101,8 @@ impl Core {
         })
     }
 
-    /// Why nobody leads: how many managers answer, and how many are needed.
+    /// Returns the error for a missing leader, with the number of reachable managers and the number
+    /// needed for a quorum.
     pub(crate) async fn no_leader(&self) -> ApiError {
         let view = self.raft.view();
         let reachable = self.managers_that_answer(&view).await.len();

@@ -1,4 +1,5 @@
-//! Which managers are there, and which of them leads: as the state has it, or, when no leader vouches for the state, by asking each.
+//! Determines which managers are up and which is the leader. This comes from the state if a quorum
+//! confirmed it, and otherwise from probing each manager.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -11,38 +12,39 @@ use cluster_types::{Node, NodeId, NodeState};
 
 use super::{Core, Freshness};
 
-/// How long another manager may take to show that it is there.
+/// The timeout for probing another manager.
 const PROBE: Duration = Duration::from_millis(200);
-/// A member that was heard so long ago answers no more.
+/// A member that has not responded for this long counts as unreachable.
 const SILENCE: Duration = Duration::from_secs(2);
 
-/// The managers of one moment.
+/// The leader and the available managers at one point in time.
 pub(crate) struct Managers {
-    /// The one that leads.
+    /// The leader's node.
     pub(crate) leader: Option<NodeId>,
-    /// Those that are there, the leader included.
+    /// The managers that are up, including the leader.
     pub(crate) present: BTreeSet<NodeId>,
 }
 
 impl Managers {
-    /// As the state has it.
+    /// Derives the presence from the state.
     pub(crate) fn current(core: &Core, view: &View) -> Self {
         let leader = core.leader_node(view).map(|node| node.id);
         let is_present = |node: &Node| node.manager.is_some() && (leader == Some(node.id) || node.status.state == NodeState::Ready);
         Self { leader, present: view.nodes().filter(|node| is_present(node)).map(|node| node.id).collect() }
     }
 
-    /// For an answer that is as fresh as that.
+    /// Returns the presence for a read with the given freshness.
     pub(crate) async fn of(core: &Core, view: &View, freshness: Freshness) -> Self {
         match freshness {
             Freshness::Current => Self::current(core, view),
-            // What the state says of the others is from when a majority was there.
+            // The status of the other managers in the state dates from when there was last a
+            // quorum.
             Freshness::Stale => Self { leader: None, present: core.managers_that_answer(view).await },
         }
     }
 }
 
-/// Addresses of the managers, those that are there first.
+/// Returns the addresses of the managers, with those that are ready first.
 pub(crate) fn manager_addresses(view: &View) -> Vec<String> {
     let mut seats: Vec<_> =
         view.nodes().filter_map(|node| Some((node.status.state != NodeState::Ready, node.manager.as_ref()?.address))).collect();
@@ -51,14 +53,14 @@ pub(crate) fn manager_addresses(view: &View) -> Vec<String> {
 }
 
 impl Core {
-    /// Raft ids of the members that answer the leader, its own among them.
+    /// Returns the Raft ids of the members that respond to the leader, including the leader itself.
     pub(crate) fn reachable(&self) -> BTreeSet<u64> {
         let heard = self.raft.progress().heard.into_iter();
         let answering = heard.filter(|(_, ago)| ago.is_some_and(|ago| ago <= SILENCE)).map(|(id, _)| id);
         answering.chain(self.raft.leadership().borrow().leader.map(|(id, _)| id)).collect()
     }
 
-    /// The managers that answer just now.
+    /// Probes all managers and returns those that respond.
     pub(super) async fn managers_that_answer(&self, view: &View) -> BTreeSet<NodeId> {
         let seats = view.nodes().filter_map(|node| Some((node.id, node.manager.as_ref()?.address)));
         let probes = seats.map(async |(node, address)| (node == self.node || self.answers(address).await).then_some(node));

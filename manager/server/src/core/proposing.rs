@@ -1,4 +1,5 @@
-//! Proposals of the shell: a user's request is all or nothing, a plan or report each change for itself.
+//! Proposes changes to Raft. A user's request is applied atomically, while the changes in a plan or
+//! a report are applied independently.
 
 use std::sync::Arc;
 
@@ -10,14 +11,14 @@ use cluster_types::{Author, Change, Cluster, Content, Entry, EntryMode, Meta, Na
 use super::Core;
 use crate::request::Key;
 
-/// Hosts that an error names at most.
+/// The maximum number of hosts named in an error.
 const NAMED: usize = 10;
 
 impl Core {
-    /// Proposes a request, all or nothing. Gives the state with it.
+    /// Proposes a request atomically, and returns a view that includes it.
     ///
     /// # Errors
-    /// The first change that was refused, or why nothing could be written.
+    /// Returns the first rejection, or the reason why the entry could not be committed.
     pub(crate) async fn propose(&self, key: Key, changes: Vec<Change>) -> Result<Arc<View>, ApiError> {
         readable(&self.raft.view(), &changes)?;
         let entry = Entry { request: key.request(), at: self.clock.now(), mode: EntryMode::Atomic, changes };
@@ -32,8 +33,8 @@ impl Core {
         }
     }
 
-    /// Writes a named object in the place of the one that its writer knows, or as a new one. It may hold a key, so a cluster that does not seal its
-    /// disks yet begins with that.
+    /// Replaces the named object `known`, or creates a new one. The object may contain a private
+    /// key, so this also enables encryption at rest if it is not enabled yet.
     pub(crate) async fn keep(
         &self,
         key: Key,
@@ -56,17 +57,18 @@ impl Core {
         self.propose(key, changes).await?.named(id).cloned().ok_or_else(|| ApiError::not_found(noun, name))
     }
 
-    /// Proposes changes that each stand for themselves. Gives what became of them.
+    /// Proposes independent changes, and returns the result of each.
     ///
     /// # Errors
-    /// Why nothing could be written.
+    /// Returns the reason why the entry could not be committed.
     pub(crate) async fn propose_each(&self, changes: Vec<Change>) -> Result<Vec<Result<(), Rejection>>, ProposeError> {
         let request = RequestId::from_bits(rand::random());
         let entry = Entry { request, at: self.clock.now(), mode: EntryMode::Each, changes };
         self.raft.propose(&entry).await.map(|committed| committed.outcomes)
     }
 
-    /// A log index that no other call of this cluster's life gives.
+    /// Commits an empty entry and returns its log index, which is unique for the lifetime of the
+    /// cluster.
     pub(crate) async fn unique_index(&self) -> Result<u64, ApiError> {
         let request = RequestId::from_bits(rand::random());
         let entry = Entry { request, at: self.clock.now(), mode: EntryMode::Each, changes: Vec::new() };
@@ -76,35 +78,37 @@ impl Core {
         }
     }
 
-    /// The state with all that this manager has proposed before, also what was not applied in time: it is applied before an entry behind it.
+    /// Returns a view that includes all of this manager's earlier proposals, even those that timed
+    /// out. Entries are applied in order, so committing one more entry is enough.
     pub(crate) async fn read_settled(&self) -> Result<Arc<View>, ApiError> {
         self.unique_index().await?;
         Ok(self.raft.view())
     }
 
-    /// Whether a majority of the managers has answered lately.
+    /// Returns whether a majority of the voters has responded recently.
     fn hears_majority(&self) -> bool {
         let (voters, reachable) = (self.raft.membership().voters, self.reachable());
         voters.iter().filter(|voter| reachable.contains(&voter.id)).count() > voters.len() / 2
     }
 
-    /// Why nothing could be written, for the one who asked.
+    /// Converts a proposal error into an error for the client.
     pub(crate) async fn refused(&self, error: ProposeError) -> ApiError {
         match error {
             ProposeError::NotLeader { .. } => self.no_leader().await,
             ProposeError::Unavailable(reason) => ApiError::unavailable(reason),
             ProposeError::Timeout if !self.hears_majority() => {
                 let error = self.no_leader().await;
-                ApiError { message: format!("{}; the request may still be applied when they are back", error.message), ..error }
+                ApiError { message: format!("{}; the request may still be applied when the managers are back", error.message), ..error }
             }
             ProposeError::Timeout => ApiError::new(Kind::Unavailable, code::TIMEOUT, error.to_string())
-                .hint("too few managers answer, or a disk is slow; see `cluster node ls`"),
+                .hint("too few managers are responding, or a disk is slow; see `cluster node ls`"),
             ProposeError::TooLarge { .. } => ApiError::new(Kind::Invalid, code::INVALID, error.to_string()),
         }
     }
 }
 
-/// Whether every node knows the words in which changes would be written. During an upgrade some do not yet.
+/// Checks that every node supports the storage format of the changes. During an upgrade, some nodes
+/// may not.
 fn readable(view: &View, changes: &[Change]) -> Result<(), ApiError> {
     let format = changes.iter().map(Change::format).max().unwrap_or_default();
     let older: Vec<&str> =
@@ -112,6 +116,6 @@ fn readable(view: &View, changes: &[Change]) -> Result<(), ApiError> {
     if older.is_empty() {
         return Ok(());
     }
-    let message = format!("not every host has a version of cluster that knows this yet: {}", older.join(", "));
-    Err(ApiError::precondition(message).hint("bring this version to all hosts first; `cluster node ls` shows what each has"))
+    let message = format!("the version of cluster on these hosts does not support this feature yet: {}", older.join(", "));
+    Err(ApiError::precondition(message).hint("upgrade all hosts first; `cluster node ls` shows the version of each"))
 }

@@ -1,8 +1,10 @@
-//! Looks for managers of a later recovery of this cluster. There are two groups when managers that were given up come back in numbers, or
-//! when two survivors that could not see each other were both recovered (failures A15, A16).
+//! Detects managers that belong to a later recovery of this cluster. Two Raft groups exist if
+//! enough abandoned managers come back to form a quorum, or if two survivors that could not reach
+//! each other were both recovered.
 //!
-//! The later recovery rules. A manager that hears of it leads no more and sends everybody to the successor; agents that once heard the
-//! successor obey nobody else (`cluster_task::Fence`). Its own agent goes there too, and learns that its node is a worker now.
+//! The later recovery wins. A manager that detects one stops leading and redirects everyone to it,
+//! and agents that have contacted the newer group reject all others (`cluster_task::Fence`). The
+//! manager's own agent is redirected too, and learns that its node is now a worker.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -14,27 +16,27 @@ use tokio::sync::watch;
 
 use super::Core;
 
-/// Between two looks.
+/// The interval between checks.
 const PERIOD: Duration = Duration::from_secs(3);
-/// How long another manager may take to answer.
+/// The timeout of a request to another manager.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// What is known of a successor.
+/// Whether this manager's group has been superseded by a later recovery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum Succession {
-    /// Nobody was asked yet.
+    /// No check has completed yet.
     #[default]
     Unknown,
-    /// Who answered is of the same incarnation, or an older one.
+    /// All managers that responded have the same incarnation or an older one.
     None,
-    /// A manager of a later incarnation answers here.
+    /// A manager with a later incarnation responded at this address.
     By(SocketAddr),
 }
 
-/// The newest word on it.
+/// Publishes the latest status.
 pub(super) type Successor = watch::Sender<Succession>;
 
-/// Asks all other managers that are known, once.
+/// Queries all other known managers once.
 async fn look(core: &Core) {
     let view = core.raft.view();
     let own = view.cluster().map_or(0, |cluster| cluster.incarnation);
@@ -45,15 +47,15 @@ async fn look(core: &Core) {
     core.successor.send_if_modified(|known| {
         let now = match (newest, *known) {
             (Some((_, address)), _) => Succession::By(address),
-            // It does not answer just now: that makes nobody its like.
+            // The newer manager did not respond this time, but this group is still superseded.
             (None, Succession::By(address)) => Succession::By(address),
             (None, Succession::Unknown | Succession::None) => Succession::None,
         };
         if let (Succession::By(address), true) = (now, now != *known) {
             tracing::error!(
                 successor = %address,
-                "this cluster was recovered elsewhere: this manager is out and goes on as a worker. `cluster node promote` there makes it a \
-                 manager again"
+                "this cluster was recovered on another manager, so this manager is superseded and continues as a \
+                 worker. To make it a manager again, run `cluster node promote` in the recovered cluster"
             );
         }
         std::mem::replace(known, now) != now
@@ -67,7 +69,7 @@ async fn incarnation(core: &Core, address: SocketAddr) -> u64 {
 }
 
 impl Core {
-    /// Looks for a successor again and again until it is dropped.
+    /// Checks periodically for a later recovery, until the future is dropped.
     pub(crate) async fn look_for_successors(&self) {
         loop {
             look(self).await;
@@ -75,7 +77,7 @@ impl Core {
         }
     }
 
-    /// Where the cluster is led since a later recovery, if there was one.
+    /// Returns the address of a manager of a later recovery, if one was found.
     pub(crate) fn succeeded_by(&self) -> Option<SocketAddr> {
         match *self.successor.borrow() {
             Succession::By(address) => Some(address),
@@ -83,13 +85,14 @@ impl Core {
         }
     }
 
-    /// Ends when another recovery rules.
+    /// Waits until a later recovery is found.
     pub(crate) async fn succeeded(&self) {
         let mut successor = self.successor.subscribe();
         drop(successor.wait_for(|known| matches!(known, Succession::By(_))).await);
     }
 
-    /// Ends when the other managers were asked once. A manager that was away may be out, and must not decide anything before it knows.
+    /// Waits until the first check has completed. A manager that was down may have been superseded,
+    /// and must not make decisions before then.
     pub(crate) async fn asked_for_successor(&self) {
         let mut successor = self.successor.subscribe();
         drop(successor.wait_for(|known| *known != Succession::Unknown).await);

@@ -1,5 +1,6 @@
-//! Remembers that somebody has just waited for a leader or a majority in vain, so that the next request of the same command does not wait
-//! as long again: without a quorum a command of several requests still ends within about 2 s (failures A14).
+//! Caches the fact that a request recently failed to reach a leader or a quorum, so that the next
+//! request fails fast. Without a quorum, a command that makes several requests then still ends
+//! within about 2 s.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -8,28 +9,29 @@ use cluster_raft::Leadership;
 
 use super::Core;
 
-/// For how long a wait counts. After that somebody waits in full again.
+/// How long a failure is cached. After that, requests use the full timeout again.
 const COUNTS: Duration = Duration::from_secs(3);
-/// How long a request waits when one before it has waited already.
+/// The timeout of a request while a failure is cached.
 const BRIEF: Duration = Duration::from_millis(100);
 
-/// The last wait that was in vain, and who led then.
+/// The leadership and the time of the last failed wait.
 #[derive(Default)]
 pub(super) struct Vain(Mutex<Option<(Leadership, Instant)>>);
 
 impl Core {
-    /// Somebody waited in vain.
+    /// Records that a request failed to reach a leader or a quorum.
     pub(crate) fn waited_in_vain(&self) {
         let now = (*self.raft.leadership().borrow(), Instant::now());
         *self.vain.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
     }
 
-    /// A majority has answered.
+    /// Clears the cached failure after a quorum has responded.
     pub(super) fn not_in_vain(&self) {
         *self.vain.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
-    /// How long to wait: `full`, or briefly when somebody has just waited and nobody else leads since.
+    /// Returns `full`, or a short timeout if a wait failed recently and the leadership has not
+    /// changed since.
     pub(crate) fn patience(&self, full: Duration) -> Duration {
         let vain = *self.vain.0.lock().unwrap_or_else(PoisonError::into_inner);
         let leadership = *self.raft.leadership().borrow();

@@ -1,4 +1,5 @@
-//! A node leaves for good: its object goes, and with it the worth of its certificate. Its tasks are replaced.
+//! Handles a node that leaves the cluster. Its object is removed, which invalidates its
+//! certificate, and its tasks are replaced.
 
 use cluster_api::ApiError;
 use cluster_types::NodeId;
@@ -7,7 +8,7 @@ use crate::core::Core;
 use crate::request::Key;
 use crate::seat;
 
-/// Removes the calling node. Once is enough: one that is gone already has left.
+/// Removes the calling node. Succeeds if the node has already been removed.
 pub(super) async fn leave(core: &Core, id: NodeId, force: bool) -> Result<(), ApiError> {
     let view = core.read_current().await?;
     let Some(own) = view.node(id) else { return Ok(()) };

@@ -1,4 +1,5 @@
-//! A node borrows blocks of networks for itself, says the names there, and gives them back. Each may be asked twice: a loan has the number that the node gave it.
+//! Address block leases. A node leases blocks of a network, reports the DNS names in them, and
+//! releases them. The requests are idempotent, because the node chooses each lease's number.
 
 use cluster_api::convert::FieldError;
 use cluster_api::pb;
@@ -9,12 +10,12 @@ use cluster_types::NodeId;
 use crate::core::Core;
 use crate::request::Key;
 
-/// Times that a block is chosen when others take it first.
+/// The maximum number of attempts to allocate a block when concurrent requests take the chosen one.
 const TRIES: u32 = 8;
-/// Loans that one request may name.
-const AT_ONCE: usize = 4_096;
+/// The maximum number of leases in one release request.
+const MAX_LEASES_PER_REQUEST: usize = 4_096;
 
-/// Lends the calling node a block.
+/// Leases an address block to the calling node.
 pub(super) async fn lend(core: &Core, node: NodeId, request: &pb::BorrowRequest) -> Result<(), ApiError> {
     if request.loan == 0 {
         return Err(ApiError::invalid(vec![FieldError::new("loan", "is missing")]));
@@ -33,19 +34,19 @@ pub(super) async fn lend(core: &Core, node: NodeId, request: &pb::BorrowRequest)
     }
 }
 
-/// Takes blocks of the calling node back.
+/// Releases leases of the calling node.
 pub(super) async fn take_back(core: &Core, node: NodeId, named: &[u64]) -> Result<(), ApiError> {
-    if named.len() > AT_ONCE {
-        return Err(ApiError::invalid(vec![FieldError::new("loans", format!("are more than {AT_ONCE}"))]));
+    if named.len() > MAX_LEASES_PER_REQUEST {
+        return Err(ApiError::invalid(vec![FieldError::new("loans", format!("has more than {MAX_LEASES_PER_REQUEST} items"))]));
     }
     let changes = loans::take_back(&*core.read_current().await?, node, named);
     if changes.is_empty() { Ok(()) } else { core.propose(Key::random(), changes).await.map(drop) }
 }
 
-/// Takes in the names in the calling node's blocks of a network.
+/// Records the DNS names in the blocks that the calling node has leased in a network.
 pub(super) async fn take_names(core: &Core, node: NodeId, request: pb::TellNamesRequest) -> Result<(), ApiError> {
     let invalid = |error| ApiError::invalid(vec![error]);
-    let network = request.network.parse().map_err(|_| invalid(FieldError::new("network", "is no id")))?;
+    let network = request.network.parse().map_err(|_| invalid(FieldError::new("network", "is not a valid id")))?;
     let names = request.names.into_iter().map(pb::LentAddress::read).collect::<Result<_, _>>().map_err(invalid)?;
     let change = loans::take_names(&*core.read_current().await?, node, network, &names).map_err(|refusal| refused(&refusal))?;
     let Some(change) = change else { return Ok(()) };

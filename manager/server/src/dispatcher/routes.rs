@@ -1,4 +1,5 @@
-//! Wakes the sessions that an event concerns, and no others: a thousand sessions look at the state only when something of theirs changed.
+//! Wakes only the sessions that an event affects, so that thousands of sessions do not re-evaluate
+//! the state on every change.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,7 @@ use cluster_types::{Change, Event, EventKind, ManagerSeat, NodeId, NodeState, No
 
 use crate::core::Core;
 
-/// Follows the events of one entry.
+/// Wakes the sessions affected by the events of one entry.
 pub(crate) fn follow(core: &Core, events: &[Event]) {
     let mut wake = BTreeSet::new();
     if events.iter().any(changes_managers) {
@@ -32,8 +33,9 @@ pub(crate) fn follow(core: &Core, events: &[Event]) {
     if shows(core, events, &mut wake) { core.sessions.wake_all() } else { core.sessions.wake(wake) }
 }
 
-/// Adds the nodes whose network views may change. Whether it may be those of all nodes, or a task drains: then each session looks, if only
-/// to find that its node has it out already.
+/// Adds the nodes whose network views may have changed. Returns true if all sessions must be woken:
+/// either all views may have changed, or a task is draining and every session must confirm that its
+/// node no longer routes to it.
 fn shows(core: &Core, events: &[Event], nodes: &mut BTreeSet<NodeId>) -> bool {
     match network_view::concerns(events, &core.raft.view()) {
         Concerned::All => return true,
@@ -42,23 +44,25 @@ fn shows(core: &Core, events: &[Event], nodes: &mut BTreeSet<NodeId>) -> bool {
     events.iter().any(is_draining)
 }
 
-/// Whether a task runs that is wanted no longer. Each change of it counts: the nodes are to have seen the last one.
+/// Returns whether an event is about a task that is running but should stop. Every change to such a
+/// task counts, because the nodes must acknowledge the latest one.
 fn is_draining(event: &Event) -> bool {
     event.after().and_then(Object::task).is_some_and(|task| task.status.state == TaskState::Running && !task.is_wanted())
 }
 
-/// Whether an event changes who is a manager, or where one is reached.
+/// Returns whether an event changes the set of managers or a manager's address.
 fn changes_managers(event: &Event) -> bool {
     manager(event.after()) != manager(event.before.as_ref())
 }
 
-/// The seat of a node that is a manager; one that is new has none yet.
+/// Returns the Raft membership of a manager node, which is `Some(None)` for a new manager. Returns
+/// `None` for any other object.
 fn manager(object: Option<&Object>) -> Option<Option<&ManagerSeat>> {
     object.and_then(Object::node).filter(|node| node.role() == Role::Manager).map(|node| node.manager.as_ref())
 }
 
-/// Says to every node who the managers are now, and where: one that knew only those that are gone would find nobody, and would take a removed
-/// one at its word.
+/// Sends the current list of managers to every node. A node with an outdated list might find no
+/// manager at all, and would still trust a removed one.
 fn tell_managers(core: &Core) {
     let welcome = super::welcome(&core.raft.view());
     for handle in core.sessions.nodes().into_iter().filter_map(|node| core.sessions.of(node)) {
@@ -66,26 +70,29 @@ fn tell_managers(core: &Core) {
     }
 }
 
-/// The node whose assignments a change of a task changes. A mere report changes none.
+/// Returns the node whose assignments are affected by a change to a task. A status report affects
+/// none.
 fn concerned(task: &Task, before: Option<&Object>, kind: EventKind) -> Option<NodeId> {
     let Some(before) = before.and_then(Object::task).filter(|_| kind == EventKind::Updated) else { return task.node };
     let same = before.node == task.node && before.desired == task.desired && assigned(before) == assigned(task);
     if same { None } else { task.node }
 }
 
-/// Whether the scheduler has placed a task: one of a global service has a node before that.
+/// Returns whether the scheduler has assigned a task. A task of a global service has a node even
+/// before that.
 fn assigned(task: &Task) -> bool {
     task.status.state >= cluster_types::TaskState::Assigned
 }
 
-/// A node that was called lost just as it came back: its open session says better.
+/// Marks a node as ready if it has an open session. It may have been marked down just as it
+/// reconnected.
 fn correct(core: &Core, node: NodeId, status: &NodeStatus) {
     if status.state == NodeState::Ready || core.sessions.of(node).is_none() {
         return;
     }
     let status = NodeStatus {
         state: NodeState::Ready,
-        message: "its session is open".to_owned(),
+        message: "connected".to_owned(),
         since: core.clock.now(),
         restarting: false,
         ..status.clone()

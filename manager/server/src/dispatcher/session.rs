@@ -1,5 +1,6 @@
-//! One agent's session: its network view and its assignments go down, its heartbeats and reports come up. One task for each session; it
-//! ends when the stream breaks, the agent falls silent, another session takes its place or this manager no longer leads.
+//! The session with one agent. It sends the agent its network view and assignments, and receives
+//! heartbeats and reports. Each session is one async task. It ends when the stream breaks, the
+//! agent stops sending heartbeats, another session replaces it, or this manager stops leading.
 
 mod network;
 mod report;
@@ -27,42 +28,44 @@ use crate::looks::Look;
 use crate::sessions::Handle;
 use network::Shown;
 
-/// Messages on their way to the agent.
+/// The queue of messages to the agent.
 pub(crate) type Outbox = mpsc::Sender<Result<pb::ManagerMessage, Status>>;
 
-/// An open session and what it has told its agent so far.
+/// An open session, and what has been sent to its agent so far.
 pub(crate) struct Session {
     core: Arc<Core>,
     term: Term,
     handle: Arc<Handle>,
     outbox: Outbox,
-    /// How the node came. The role is that of its certificate, or the one that it was asked to renew to.
+    /// The agent's connection details. The role is the one in its certificate, or the one that it
+    /// was last asked to renew for.
     peer: Visitor,
-    /// Whether it is known to have a seat among the managers.
+    /// Whether the node is assumed to be a Raft member.
     seated: bool,
     stamp: SessionStamp,
-    /// What it is to run, as it was told.
+    /// The task assignments last sent.
     sent: Option<Assignments>,
-    /// The secrets and configs for that.
+    /// The secrets and configs last sent.
     given: Option<Items<NodeValue>>,
-    /// The certificates of routes.
+    /// The route certificates last sent.
     certified: Option<Arc<Items<NodeValue>>>,
-    /// What those travel in; none to a node of an earlier version.
+    /// Encrypts secrets and certificates for the agent. `None` if the node runs an earlier version.
     envelope: Option<Envelope>,
-    /// The images that it is to fetch for what comes later.
+    /// The images to prefetch that were last sent.
     ahead: Option<Items<ImageAhead>>,
     shown: Shown,
-    /// What the node said last of its data path.
+    /// The network status that the node last reported.
     described: Option<NodeNetwork>,
     received: u64,
     acknowledged: u64,
 }
 
-/// Why a session ended, when it was not its agent that went away.
+/// The result of a session step. An error ends the session for a reason other than the agent
+/// disconnecting.
 type Ended = Result<(), Status>;
 
 impl Session {
-    /// A session that nothing was sent in.
+    /// Creates a session in which nothing has been sent yet.
     pub(crate) fn new(core: Arc<Core>, term: Term, handle: Arc<Handle>, outbox: Outbox, peer: Visitor, hello: &pb::Hello) -> Self {
         let stamp = SessionStamp { incarnation: term.incarnation, term: term.number, sequence: 0 };
         Self {
@@ -70,7 +73,8 @@ impl Session {
             term,
             handle,
             outbox,
-            // Asked once when it comes without one: it may have lost it while nobody told it.
+            // Assume that a manager is a member, so that it is asked to renew once if it is not. It
+            // may have lost its membership while it was disconnected.
             seated: peer.role == Role::Manager,
             peer,
             stamp,
@@ -86,25 +90,26 @@ impl Session {
         }
     }
 
-    /// Runs it to its end, and says then that the node is disconnected.
+    /// Runs the session until it ends, then marks the node as disconnected.
     pub(crate) async fn run(mut self, description: Option<pb::NodeDescription>, mut inbox: Streaming<pb::AgentMessage>) {
         let ended = match self.arrive(description).await {
             Ok(()) => self.serve(&mut inbox).await,
             Err(status) => Err(status),
         };
         let reason = match &ended {
-            Ok(()) => "its session broke off",
+            Ok(()) => "the connection was lost",
             Err(status) => status.message(),
         };
         tracing::info!(node = %self.handle.node, reason, "session ended");
         self.leave(reason);
         if let Err(status) = ended {
-            // The agent may be gone: nobody need hear it.
+            // Ignore the result, because the agent may be gone.
             drop(self.outbox.try_send(Err(status)));
         }
     }
 
-    /// Takes note of the node, greets it and sends its assignments.
+    /// Records the node's description and status, and sends the welcome message and any pending
+    /// messages.
     async fn arrive(&mut self, description: Option<pb::NodeDescription>) -> Ended {
         let node = self.handle.node;
         let view = self.core.raft.view();
@@ -117,7 +122,7 @@ impl Session {
         }
         let NodeStatus { state, address, certified, .. } = &known.status;
         if *state != NodeState::Ready || *address != self.peer.address || *certified < self.peer.certified {
-            self.core.reports.node(self.status(NodeState::Ready, "its session is open"));
+            self.core.reports.node(self.status(NodeState::Ready, "connected"));
         }
         self.send(Item::Welcome(super::welcome(&view))).await?;
         self.catch_up().await
@@ -134,10 +139,10 @@ impl Session {
             let silence = self.grace();
             tokio::select! {
                 biased;
-                () = handle.end.cancelled() => return Err(Status::aborted("another session of this node took its place, or it was removed")),
+                () = handle.end.cancelled() => return Err(Status::aborted("the session was replaced by a newer one, or the node was removed")),
                 () = term.ended.cancelled() => return Err(self.core.not_leading()),
                 message = tokio::time::timeout_at(heard + silence, inbox.message()) => match message {
-                    Err(_) => return Err(Status::deadline_exceeded(format!("nothing was heard from it for {} ms", silence.as_millis()))),
+                    Err(_) => return Err(Status::deadline_exceeded(format!("no heartbeat for {} ms", silence.as_millis()))),
                     Ok(Ok(Some(message))) => {
                         self.hear(message).await?;
                         heard = Instant::now();
@@ -154,7 +159,7 @@ impl Session {
         }
     }
 
-    /// One message of the agent.
+    /// Handles one message from the agent.
     async fn hear(&mut self, message: pb::AgentMessage) -> Ended {
         self.handle.hear(self.core.clock.now());
         match message.item {
@@ -179,14 +184,14 @@ impl Session {
                 self.core.questions.answer(self.handle.node, usage);
                 Ok(())
             }
-            Some(pb::agent_message::Item::Hello(_)) => Err(Status::invalid_argument("hello is the first message and comes once")),
+            Some(pb::agent_message::Item::Hello(_)) => Err(Status::invalid_argument("hello is only allowed as the first message")),
             Some(pb::agent_message::Item::Farewell(pb::Farewell {})) => Err(self.part().await),
-            // A message of a newer agent: it does without an answer.
+            // Ignore unknown messages from a newer agent, which does not depend on a response.
             None => Ok(()),
         }
     }
 
-    /// Sends what waits: messages for log readers and acknowledgements.
+    /// Sends the queued messages and the pending acknowledgment.
     async fn catch_up(&mut self) -> Ended {
         for message in self.handle.take_messages() {
             self.send(message).await?;
@@ -194,7 +199,8 @@ impl Session {
         self.acknowledge().await
     }
 
-    /// Looks at the node and its tasks, and sends what is new: first what the network is, then what is to run in it.
+    /// Sends the node whatever has changed for it. The network view goes first, before the tasks
+    /// that use it.
     async fn look(&mut self, look: &Look) -> Ended {
         let view = self.core.raft.view();
         let node = view.node(self.handle.node).ok_or_else(ApiError::removed)?;
@@ -222,7 +228,7 @@ impl Session {
         Ok(())
     }
 
-    /// Most looks find the very same certificates.
+    /// Sends the route certificates if they changed. Usually they are the same shared value.
     async fn certify(&mut self, wanted: Arc<Items<NodeValue>>) -> Ended {
         let delivery = match self.certified.replace(Arc::clone(&wanted)) {
             Some(sent) if Arc::ptr_eq(&sent, &wanted) => return Ok(()),
@@ -232,7 +238,7 @@ impl Session {
         self.confide(&delivery, Item::Certificates).await
     }
 
-    /// Sends what is secret.
+    /// Sends secret data, encrypted for the agent if it supports that.
     async fn confide(&self, delivery: &Delivery<NodeValue>, item: fn(pb::ValuePiece) -> Item) -> Ended {
         for piece in pieces::values(delivery) {
             self.send(item(self.envelope.iter().fold(piece, |piece, envelope| envelope.seal(piece)))).await?;
@@ -240,8 +246,9 @@ impl Session {
         Ok(())
     }
 
-    /// Whether the node is to ask for a new certificate, and learns with it what it is now: its role is another one, or its seat among the
-    /// managers is gone. It may have been demoted and promoted again between two looks.
+    /// Returns whether the node must renew its certificate, which also tells it its current role.
+    /// That is the case if its role changed or it lost its Raft membership. The latter covers a
+    /// node that was demoted and promoted again between two checks.
     fn stands_otherwise(&mut self, node: &Node) -> bool {
         let (role, seated) = (node.role(), node.manager.is_some());
         let otherwise = role != self.peer.role || (role == Role::Manager && self.seated && !seated);
@@ -258,31 +265,34 @@ impl Session {
         self.send(Item::ReportsCommitted(committed)).await
     }
 
-    /// Every message carries the stamp of the last piece of assignments. An agent that does not read ends its session.
+    /// Sends a message, stamped like the last chunk of assignments. Fails if the agent does not
+    /// read its messages in time.
     async fn send(&self, item: Item) -> Ended {
         let message = pb::ManagerMessage { stamp: Some((&self.stamp).into()), item: Some(item) };
         let sending = self.outbox.send(Ok(message));
         match tokio::time::timeout(self.grace(), sending).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) => Err(Status::unavailable("the agent went away")),
-            Err(_) => Err(Status::deadline_exceeded("the agent does not read what it is sent")),
+            Ok(Err(_)) => Err(Status::unavailable("the agent disconnected")),
+            Err(_) => Err(Status::deadline_exceeded("the agent is not reading its messages")),
         }
     }
 
-    /// The agent's daemon ends, to be back soon. That is in the log before the session ends: this manager may be of that very daemon.
+    /// Handles a clean shutdown of the agent's daemon. The status is committed before the session
+    /// ends, because this manager may be running in that same daemon.
     async fn part(&self) -> Status {
-        let reason = "its daemon ended in order and is to be back soon";
+        let reason = "its daemon was stopped cleanly and is expected back soon";
         if self.core.sessions.closed(&self.handle) {
             let status = NodeStatus { restarting: true, ..self.status_of(NodeState::Disconnected, reason) };
             let change = Change::Node(self.handle.node, NodeStep::Status(status));
             if let Err(error) = self.core.propose_each(vec![change]).await {
-                tracing::warn!(node = %self.handle.node, %error, "that a daemon restarts is not in the log: its tasks may be replaced soon");
+                tracing::warn!(node = %self.handle.node, %error, "failed to record that a daemon is restarting; its tasks may be replaced early");
             }
         }
         Status::cancelled(reason)
     }
 
-    /// The node is disconnected, unless another session has taken over or another manager leads.
+    /// Marks the node as disconnected, unless another session has replaced this one or leadership
+    /// was lost.
     fn leave(&self, reason: &str) {
         if self.core.sessions.closed(&self.handle) && !self.term.ended.is_cancelled() {
             self.core.reports.node(self.status(NodeState::Disconnected, reason));

@@ -1,6 +1,8 @@
-//! The leader loop: an event or a due timer wakes it, it runs a pass over the newest view, proposes the plan, and looks again.
+//! The leader's reconciliation loop. An event or a timer wakes it; it runs a pass over the latest
+//! view, proposes the resulting plan, and repeats.
 //!
-//! An idle cluster has no delay between an event and the pass: what comes in while a plan is under way is taken together by the next one.
+//! In an idle cluster, a pass follows an event without delay. Events that arrive while a plan is
+//! being proposed are batched into the next pass.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -17,18 +19,19 @@ use super::overload::Overload;
 use super::stall::Listening;
 use crate::core::Core;
 
-/// The longest sleep without an event: an upper bound on what a missed wake-up can cost.
+/// The longest sleep without an event. It bounds the delay that a missed wake-up can cause.
 const LOOK_AGAIN: Duration = Duration::from_secs(30);
-/// After a plan that could not be proposed.
+/// The delay after a plan could not be proposed.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// A pass that found nothing to do is followed by the next one after as much time as it took, at most this: events that come in a rush, such
-/// as thousands of reports, are taken together, and deciding never takes more than half a processor. In an idle cluster that is no delay.
+/// The maximum delay after a pass that found nothing to do. The delay equals the duration of that
+/// pass, so that bursts of events, such as thousands of reports, are batched and the loop never
+/// uses more than half a CPU. In an idle cluster, the delay is negligible.
 const REST_MAX: Duration = Duration::from_millis(50);
-/// A pass or proposal that takes so long has hung: the leader is wedged (failures A9).
+/// The timeout of a pass and its proposal. A leader that exceeds it is considered stuck.
 const WEDGED: Duration = Duration::from_secs(5);
 
-/// What the leader knows, apart from heartbeats, about whether a silent node is down.
+/// The information, other than heartbeats, that determines whether a silent node is down.
 pub(super) struct Signs {
     pub(super) listening: Arc<Listening>,
     pub(super) overload: Arc<Overload>,
@@ -36,7 +39,8 @@ pub(super) struct Signs {
     pub(super) search: Duration,
 }
 
-/// Decides until it is dropped, or can no longer: then leadership must be given up.
+/// Runs the loop until the future is dropped. Returns if the loop cannot continue, and the caller
+/// must then give up leadership.
 pub(super) async fn run(core: &Core, signs: &Signs) {
     let (_, mut feed) = core.raft.subscribe();
     let mut dirty = Dirty::all();
@@ -54,14 +58,14 @@ pub(super) async fn run(core: &Core, signs: &Signs) {
     }
 }
 
-/// What follows a step.
+/// The result of one iteration.
 struct Next {
     carry: Dirty,
-    /// How long there is nothing to do unless an event comes; none when the state changed meanwhile.
+    /// How long to sleep unless an event arrives, or `None` if the next pass must run immediately.
     sleep: Option<Duration>,
 }
 
-/// One pass, and its plan proposed. None when the pass failed.
+/// Runs one pass and proposes its plan. Returns `None` if the pass failed.
 async fn step(core: &Core, signs: &Signs, dirty: Dirty) -> Option<Next> {
     let plan = pass(core, signs, dirty).await?;
     for note in &plan.notes {
@@ -69,7 +73,7 @@ async fn step(core: &Core, signs: &Signs, dirty: Dirty) -> Option<Next> {
     }
     let cut = Entries::of(plan.changes);
     for object in cut.refused() {
-        tracing::error!(about = %object, "a planned change is too large for the log, and is left out");
+        tracing::error!(about = %object, "skipping a planned change that is too large for the log");
     }
     if cut.entries.is_empty() {
         let sleep = plan.wake_at.map_or(LOOK_AGAIN, |at| at.since(core.clock.now())).min(LOOK_AGAIN);
@@ -82,8 +86,9 @@ async fn step(core: &Core, signs: &Signs, dirty: Dirty) -> Option<Next> {
     Some(Next { carry: Dirty::all(), sleep: None })
 }
 
-/// Waits until the fate of a plan is known that was not applied in time: it may still be in the log, and be applied beside another one, which
-/// would fill places twice. An entry behind it is applied after it. A leader that waits for too long is wedged.
+/// Waits until a plan whose proposal failed is either applied or discarded. It may still be in the
+/// log, and applying it together with a new plan would fill slots twice. Entries are applied in
+/// order, so committing an empty entry is enough. If this takes too long, the step times out.
 async fn settle(core: &Core) {
     loop {
         tokio::time::sleep(RETRY).await;
@@ -93,7 +98,7 @@ async fn settle(core: &Core) {
     }
 }
 
-/// Notes what has happened already. Whether the feed goes on.
+/// Adds all pending events to the dirty set. Returns false if the subscription has ended.
 fn drain(feed: &mut Subscription, dirty: &mut Dirty) -> bool {
     while let Some(message) = feed.next().now_or_never() {
         if !note(message, dirty) {
@@ -103,7 +108,8 @@ fn drain(feed: &mut Subscription, dirty: &mut Dirty) -> bool {
     true
 }
 
-/// Waits for an event, at most for `sleep`, and notes it. Whether the feed goes on.
+/// Waits up to `sleep` for an event and adds it to the dirty set. Returns false if the subscription
+/// has ended.
 async fn wait(feed: &mut Subscription, dirty: &mut Dirty, sleep: Duration) -> bool {
     match tokio::time::timeout(sleep, feed.next()).await {
         Ok(message) => note(message, dirty),
@@ -120,7 +126,8 @@ fn note(message: Option<Feed>, dirty: &mut Dirty) -> bool {
     true
 }
 
-/// One pass, beside the executor: it may take milliseconds, and heartbeats must not wait for it.
+/// Runs one pass on a blocking thread, because it can take milliseconds and must not delay
+/// heartbeats.
 fn pass(core: &Core, signs: &Signs, dirty: Dirty) -> impl Future<Output = Option<Plan>> + use<> {
     let view = core.raft.view();
     let now = core.clock.now();
@@ -130,7 +137,8 @@ fn pass(core: &Core, signs: &Signs, dirty: Dirty) -> impl Future<Output = Option
     async move { passing.await.inspect_err(|error| tracing::error!(%error, "a pass failed")).ok() }
 }
 
-/// Who is there. A node that may still be looking for this leader counts as heard.
+/// Returns when each node was last heard from. A node that may still be searching for this leader
+/// counts as alive.
 fn presence(core: &Core, view: &View, signs: &Signs, now: Timestamp) -> liveness::Presence {
     let (grace, leader_since, search) = (liveness::Timing::of(view).grace, signs.listening.since(now), signs.search);
     let mut sessions = core.sessions.heard();
@@ -145,18 +153,19 @@ fn presence(core: &Core, view: &View, signs: &Signs, now: Timestamp) -> liveness
     presence
 }
 
-/// Proposes the entries of a plan. A change that is refused met a newer state: the events of that state have the next pass look again.
+/// Proposes the entries of a plan, and returns whether they were committed. A rejected change
+/// conflicted with a newer state, whose events trigger the next pass.
 async fn propose(core: &Core, entries: Vec<Vec<Change>>) -> bool {
     let proposals = entries.into_iter().map(|entry| core.propose_each(entry));
     match futures::future::try_join_all(proposals).await {
         Ok(outcomes) => {
             for rejection in outcomes.into_iter().flatten().filter_map(Result::err) {
-                tracing::debug!(%rejection, "a planned change met a newer state");
+                tracing::debug!(%rejection, "a planned change conflicted with a newer state");
             }
             true
         }
         Err(error) => {
-            tracing::warn!(%error, "a plan was not proposed");
+            tracing::warn!(%error, "failed to propose a plan");
             false
         }
     }

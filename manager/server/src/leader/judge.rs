@@ -1,5 +1,6 @@
-//! Gathers what the routers count while canaries wait for their verdict, and proposes what `decide::canary` makes of it. The figures are in this
-//! leader's memory alone: the next one watches anew.
+//! Canary analysis. Collects the routers' request counts while canaries wait for a verdict, and
+//! proposes the decision of `decide::canary`. The counts are only kept in this leader's memory, so
+//! a new leader starts over.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,23 +17,23 @@ use crate::core::Core;
 use crate::request::Key;
 use crate::usage;
 
-/// Between two readings.
+/// The interval between samples.
 const PERIOD: Duration = Duration::from_secs(2);
 
-/// The watch over the canaries of one update.
+/// The analysis of the canaries of one update.
 struct Trial {
     begun: Instant,
     sides: Sides,
-    /// What each node said last, by route and revision.
+    /// The last counts reported by each node, by route and revision.
     read: BTreeMap<String, BTreeMap<(String, u64), Answers>>,
 }
 
-/// Judges until it is dropped.
+/// Analyzes canaries until the future is dropped.
 pub(super) async fn run(core: &Arc<Core>) {
     let mut trials: BTreeMap<(ServiceId, u64), Trial> = BTreeMap::new();
     loop {
         let (view, mut feed) = core.raft.subscribe();
-        // A service that is scaled has another version, and the same canaries.
+        // Key by revision, because scaling changes the spec version but keeps the same canaries.
         let keyed = |service: &Arc<Service>| ((service.id, canary::first_revision(&view, service)), Arc::clone(service));
         let waiting: BTreeMap<_, _> = view.services().filter(|service| service.awaits_verdict()).map(keyed).collect();
         trials.retain(|key, _| waiting.contains_key(key));
@@ -62,11 +63,11 @@ impl Trial {
         if !changes.is_empty()
             && let Err(error) = core.propose(Key::random(), changes).await
         {
-            tracing::info!(service = service.spec.name, %error, "a verdict on canaries is not in the log");
+            tracing::info!(service = service.spec.name, %error, "failed to record the result of a canary analysis");
         }
     }
 
-    /// A node's first reading is where its count begins.
+    /// Adds the counts since a node's previous sample. Its first sample only sets the baseline.
     fn add(&mut self, answer: pb::UsageResponse, first_new: u64) {
         let of_replicas = answer.routes.iter().filter(|traffic| traffic.revision > 0);
         let now: BTreeMap<_, Answers> = of_replicas.map(|traffic| ((traffic.route.clone(), traffic.revision), tries(traffic))).collect();
@@ -76,12 +77,14 @@ impl Trial {
                 *side = side.and(&answers.since(&before.get(key).copied().unwrap_or_default()));
             }
         }
-        // A router that did not answer has not begun anew.
+        // Keep the counts that are missing from this sample: a router that did not respond has not
+        // reset its counters.
         self.read.entry(answer.node).or_default().extend(now);
     }
 }
 
-/// A request that another replica had to answer counts as a failure, though its client saw none.
+/// Returns a replica's response counts. A request that was retried on another replica counts as a
+/// failure, even though the client saw none.
 fn tries(traffic: &pb::RouteTraffic) -> Answers {
     Answers::from(traffic).and(&Answers { statuses: [0, 0, 0, 0, traffic.retries], ..Answers::default() })
 }

@@ -1,5 +1,6 @@
-//! Tells an overloaded node from a dead one. When a node's heartbeats stop, the leader connects to its registry port: the kernel accepts the
-//! connection as long as the host runs and the daemon exists, however little CPU the daemon gets.
+//! Distinguishes an overloaded node from a dead one. When a node's heartbeats stop, the leader
+//! connects to its registry port. The kernel accepts the connection as long as the host is up and
+//! the daemon exists, however little CPU time the daemon gets.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::core::Core;
 
-/// The most nodes that are probed at once. Each probe takes a file descriptor.
+/// The maximum number of nodes probed at once. Each probe uses a file descriptor.
 const PROBES: usize = 256;
 
 /// When the port of each silent node last accepted a connection.
@@ -22,7 +23,7 @@ const PROBES: usize = 256;
 pub(super) struct Overload(Mutex<BTreeMap<NodeId, Timestamp>>);
 
 impl Overload {
-    /// Probes the silent nodes once in each heartbeat period, until it is dropped.
+    /// Probes the silent nodes once per heartbeat interval, until the future is dropped.
     pub(super) async fn probe(&self, core: &Core, leader_since: Timestamp) {
         loop {
             let (view, now) = (core.raft.view(), core.clock.now());
@@ -44,7 +45,8 @@ impl Overload {
     /// Counts the accepted connections as signs of life in `presence`.
     pub(super) fn excuse(&self, view: &View, presence: &mut liveness::Presence) {
         for (node, accepted) in self.lock().iter() {
-            // A node that this leader has never heard from is first marked as disconnected, so that it gets no new tasks.
+            // A node that this leader has never heard from is first marked as disconnected, so that
+            // it gets no new tasks.
             let is_disconnected = view.node(*node).is_some_and(|node| node.status.state == NodeState::Disconnected);
             if let Some(heard) = presence.sessions.get(node).copied().or(is_disconnected.then_some(presence.leader_since)) {
                 presence.sessions.insert(*node, liveness::last_sign_of_life(heard, *accepted, presence.grace));

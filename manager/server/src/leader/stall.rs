@@ -1,5 +1,6 @@
-//! Notices when this process itself did not run for a while: starved of CPU, stopped, or its machine suspended. What it did not hear
-//! meanwhile says nothing of the nodes, so their grace begins anew (failures A10, A12).
+//! Detects when this process itself has stalled because it was starved of CPU, was stopped, or its
+//! host was suspended. Heartbeats missed during a stall say nothing about the nodes, so their grace
+//! periods restart.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -8,12 +9,12 @@ use cluster_types::Timestamp;
 
 use crate::clock::Clock;
 
-/// Between two signs of life.
+/// The interval between ticks.
 const TICK: Duration = Duration::from_millis(500);
-/// A sign of life that is so late tells of a stall.
+/// A gap between ticks longer than this counts as a stall.
 const LATE: Duration = Duration::from_millis(1_200);
 
-/// Since when this leader has listened without a break.
+/// Tracks since when this leader has been running without a stall.
 #[derive(Debug)]
 pub(super) struct Listening(Mutex<Span>);
 
@@ -24,19 +25,20 @@ struct Span {
 }
 
 impl Listening {
-    /// It listens since its term began.
+    /// Starts tracking at the beginning of a term.
     pub(super) fn new(since: Timestamp) -> Self {
         Self(Mutex::new(Span { since, last: since }))
     }
 
-    /// Since when, as of `now`. To be asked before anything is concluded from silence.
+    /// Returns since when the leader has been running without a stall, as of `now`. Call this
+    /// before drawing conclusions from missing heartbeats.
     pub(super) fn since(&self, now: Timestamp) -> Timestamp {
         let mut span = self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         *span = span.at(now);
         span.since
     }
 
-    /// Gives signs of life until it is dropped.
+    /// Ticks until the future is dropped.
     pub(super) async fn tick(&self, clock: &dyn Clock) {
         loop {
             self.since(clock.now());
@@ -49,7 +51,7 @@ impl Span {
     fn at(self, now: Timestamp) -> Self {
         let stalled = now.since(self.last) > LATE;
         if stalled {
-            tracing::warn!(for_ms = now.since(self.last).as_millis(), "this manager did not run for a while: nodes get their grace anew");
+            tracing::warn!(for_ms = now.since(self.last).as_millis(), "this manager was stalled; restarting the grace period of all nodes");
         }
         Self { since: if stalled { now } else { self.since }, last: now.max(self.last) }
     }

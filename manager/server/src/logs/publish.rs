@@ -1,6 +1,6 @@
-//! The nodes' side of the broker: the streams in which they publish lines.
+//! The node side of the log broker: the streams on which nodes publish log lines.
 //!
-//! A node may publish only what it was asked for, and only of tasks that are its own (failures H6).
+//! A node may only publish logs that were requested from it, and only for its own tasks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,19 +15,19 @@ use super::{Broker, Line, Subscription};
 use crate::core::Core;
 
 impl Broker {
-    /// Takes a node's lines until it has no more or the reader is gone.
+    /// Receives a node's log lines until its stream ends or the reader disconnects.
     pub(crate) async fn publish(&self, core: &Core, node: NodeId, mut lines: Streaming<pb::PublishLogsRequest>) -> Result<(), Status> {
         let Some(first) = lines.message().await? else { return Ok(()) };
         let request = first.subscription.clone();
         let found = self.of_request(&request).and_then(|subscription| Some((subscription.begins(node, &request)?, subscription)));
         let Some((way, subscription)) = found else {
-            return Err(Status::not_found("nobody reads these logs, or not from this node"));
+            return Err(Status::not_found("no reader is waiting for these logs from this node"));
         };
         let answer = Answer { subscription, node, way };
         let mut next = Some(first);
         while let Some(message) = next {
             if message.subscription != request {
-                return Err(Status::invalid_argument("one stream answers one request"));
+                return Err(Status::invalid_argument("a stream must respond to a single request"));
             }
             if !answer.pass_on(core, message).await? {
                 return Ok(());
@@ -41,7 +41,7 @@ impl Broker {
     }
 }
 
-/// A node's answer to one request, while its stream is open.
+/// A node's response to one log request, while its stream is open.
 struct Answer {
     subscription: Arc<Subscription>,
     node: NodeId,
@@ -49,7 +49,7 @@ struct Answer {
 }
 
 impl Answer {
-    /// Passes a message on. Whether the reader is still there.
+    /// Forwards a message to the reader. Returns whether the reader is still connected.
     async fn pass_on(&self, core: &Core, message: pb::PublishLogsRequest) -> Result<bool, Status> {
         let view = core.raft.view();
         let (node, hostname) = (self.node.to_string(), view.node(self.node).map(|node| node.description.hostname.clone()));
@@ -58,7 +58,8 @@ impl Answer {
         for line in message.lines {
             let pb::PublishedLine { task, at_ns, stderr, text, partial } = line;
             let (task, (task_name, shares_name)) = if self.subscription.routed.contains(&task) {
-                // Each router's lines are a log of their own to a reader who goes on after a break.
+                // Give each router's lines their own id, so that a reader can resume each of them
+                // separately.
                 (format!("{task}@{node}"), (task, false))
             } else {
                 let id = self.own(&view, &task)?;
@@ -80,16 +81,16 @@ impl Answer {
         Ok(true)
     }
 
-    /// The task that a node names, when it is its own and was asked for.
+    /// Parses a task id from a node, and checks that the task is on that node and was requested.
     fn own(&self, view: &View, task: &str) -> Result<TaskId, Status> {
         let id: Option<TaskId> = task.parse().ok();
         let is_own = |id: &TaskId| view.task(*id).is_none_or(|task| task.node == Some(self.node));
         let own = id.filter(|id| self.subscription.was_asked(self.node, *id) && is_own(id));
-        own.ok_or_else(|| Status::permission_denied("a node publishes the logs of its own tasks, and only those it was asked for"))
+        own.ok_or_else(|| Status::permission_denied("a node may only publish the requested logs of its own tasks"))
     }
 }
 
-/// A task's name, and whether others have it too.
+/// Returns a task's name, and whether other tasks have the same name.
 fn name(view: &View, id: TaskId) -> (String, bool) {
     let Some(task) = view.task(id) else { return (id.short(), false) };
     let name = view.spec_of(task).map(|spec| task.name(&spec.name)).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! The reader's side of the broker: asks the nodes, merges what they answer, ends when all is read or the reader goes away.
+//! The reader side of the log broker. It requests logs from the nodes and merges their responses,
+//! until everything is read or the client disconnects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -20,20 +21,21 @@ use tonic::Status;
 use super::{ANSWER, Asked, Broker, HOLD, LINES, LOOK, Lines, Subscription};
 use crate::core::{Core, Term};
 
-/// What a reader wants.
+/// The logs that a client requests.
 pub(crate) struct Wanted {
-    /// Tasks that are there already.
+    /// The selected tasks that already exist.
     pub(crate) tasks: Vec<TaskId>,
-    /// Where they, and those to come, belong; nothing for tasks alone.
+    /// The services or slots that these and future tasks belong to. Empty if only individual tasks
+    /// were selected.
     pub(crate) of: Vec<Followed>,
-    /// The names of the services whose requests are wanted, and no lines of tasks.
+    /// The services whose HTTP access logs are requested instead of the tasks' output.
     pub(crate) routed: Vec<String>,
     pub(crate) follow: bool,
     pub(crate) tail: Option<u64>,
     pub(crate) since_ms: Option<u64>,
 }
 
-/// Tasks that come and go: those of a service, or of one place of it.
+/// Selects the current and future tasks of a service, or of one of its slots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Followed {
     pub(crate) service: ServiceId,
@@ -42,18 +44,18 @@ pub(crate) struct Followed {
 }
 
 impl Followed {
-    /// Whether a task is one of them.
+    /// Returns whether the selector matches a task.
     pub(crate) fn has(self, task: &Task) -> bool {
         let in_place = |(slot, node): (u64, Option<NodeId>)| task.slot == slot && (slot > 0 || task.node == node);
         task.service == self.service && self.place.is_none_or(in_place)
     }
 }
 
-/// What a reader gets.
+/// The stream of log responses to the client.
 pub(crate) type Read = BoxStream<'static, Result<pb::LogsResponse, Status>>;
 
 impl Broker {
-    /// Opens a reader. The lines of all tasks come in the order of their times.
+    /// Opens a log stream. The lines of all tasks are merged in timestamp order.
     pub(crate) fn read(self: &Arc<Self>, core: &Arc<Core>, term: Term, wanted: Wanted) -> Result<Read, Status> {
         let (lines, received) = mpsc::channel(LINES);
         let id = cluster_types::RequestId::from_bits(rand::random()).to_string();
@@ -81,7 +83,8 @@ impl Reader {
             () = self.collect() => {},
         }
         self.broker.remove(&self.subscription.id);
-        // Answers that are under way end by themselves: nobody takes their lines any more.
+        // Cancel the requests that have no response yet. Responses in progress end on their own,
+        // because their receivers are dropped.
         let asked = std::mem::take(&mut *self.subscription.nodes());
         for (node, asked) in asked {
             let Some(session) = self.core.sessions.of(node) else { continue };
@@ -91,11 +94,13 @@ impl Reader {
         }
     }
 
-    /// Asks the nodes, and those of new tasks when following; returns when nothing more can come.
+    /// Requests logs from the nodes, including those of new tasks when following. Returns when no
+    /// more lines can arrive.
     async fn collect(&self) {
         let (view, mut feed) = self.core.raft.subscribe();
         let tasks = self.wanted.tasks.iter().filter_map(|id| view.task(*id).cloned());
-        // Who names a task is told when it has no log; of a service those that have none are left out.
+        // A task that was named explicitly gets a notice if it has no logs. For a service, such
+        // tasks are skipped.
         let tasks: Vec<Arc<Task>> = tasks.filter(|task| self.wanted.of.is_empty() || has_container(task)).collect();
         let mut lines = Merge::new(if self.wanted.follow { HOLD } else { ANSWER });
         let goes_on = self.goes_on();
@@ -125,7 +130,7 @@ impl Reader {
                     self.name_silent().await;
                 }
                 _ = looks.tick(), if goes_on => if let Some(node) = self.returned() {
-                    let text = format!("{} is connected again: ask for its lines anew", name(&self.core.raft.view(), node));
+                    let text = format!("{} has reconnected; request the logs again", name(&self.core.raft.view(), node));
                     drop(self.subscription.lines.send(Err(Status::unavailable(text))).await);
                     return;
                 },
@@ -137,12 +142,13 @@ impl Reader {
         }
     }
 
-    /// Whether it waits for what comes later. A task alone has no other after it.
+    /// Returns whether the reader waits for new tasks. An individual task has no successors.
     fn goes_on(&self) -> bool {
         self.wanted.follow && !self.wanted.of.is_empty()
     }
 
-    /// A node may be back in a moment, as after the start of its daemon: it has as long to come as to answer. A lost one is not waited for.
+    /// Waits briefly for the tasks' nodes to connect, for example after a daemon restart. Nodes
+    /// that are down are not waited for.
     async fn await_sessions(&self, view: &View, tasks: &[Arc<Task>]) {
         let may_come = |node: &NodeId| view.node(*node).is_some_and(|node| node.status.state != NodeState::Down);
         let nodes: BTreeSet<NodeId> = tasks.iter().filter_map(|task| task.node).filter(may_come).collect();
@@ -151,11 +157,11 @@ impl Reader {
                 sleep(LOOK).await;
             }
         };
-        // Who has not come is named when it is asked.
+        // A node that is still not connected is reported when its logs are requested.
         let _ = timeout(ANSWER, all_there).await;
     }
 
-    /// Asks the nodes of tasks for their logs. Of a node that was removed nothing can come.
+    /// Requests the logs of tasks from their nodes. Removed nodes are skipped.
     async fn ask(&self, view: &View, tasks: &[Arc<Task>], lines: &mut Merge<Lines>) {
         let mut nodes: BTreeMap<NodeId, Vec<TaskId>> = BTreeMap::new();
         let is_of_tasks = self.wanted.routed.is_empty();
@@ -174,14 +180,15 @@ impl Reader {
                 lines.push(answer);
             } else {
                 self.subscription.give_up(node);
-                let end = if self.goes_on() { "come when it is" } else { "are missing" };
-                self.subscription.notice(name(view, node), format!("the node is not connected: its lines {end}")).await;
+                let end = if self.goes_on() { "will follow once it connects" } else { "are missing" };
+                self.subscription.notice(name(view, node), format!("the node is not connected: its logs {end}")).await;
             }
         }
     }
 
-    /// A node that has another session than when it was asked first, or has one now: it knows nothing of what it was asked for. Only the reader
-    /// knows what it has of the node's lines, so it is the reader who goes on from there.
+    /// Returns a node that has connected or reconnected since the first request, and so does not
+    /// have that request. Only the client knows which of the node's lines it has received, so the
+    /// client must resume the stream.
     fn returned(&self) -> Option<NodeId> {
         let nodes = self.subscription.nodes();
         let is_new = |node: NodeId, asked: &Asked| self.core.sessions.of(node).is_some_and(|session| asked.session != Some(session.number));
@@ -202,18 +209,18 @@ impl Reader {
 
     async fn name_silent(&self) {
         let view = self.core.raft.view();
-        // A follower has time: what such a node sends later still comes.
-        let end = if self.wanted.follow { "come when it does" } else { "are missing" };
+        // When following, keep the request open, so that late lines are still delivered.
+        let end = if self.wanted.follow { "will follow once it responds" } else { "are missing" };
         for node in self.subscription.silent() {
             if !self.wanted.follow {
                 self.subscription.give_up(node);
             }
-            let text = format!("the node did not answer within {} s: its lines {end}", ANSWER.as_secs());
+            let text = format!("the node did not respond within {} s: its logs {end}", ANSWER.as_secs());
             self.subscription.notice(name(&view, node), text).await;
         }
     }
 
-    /// New tasks of what is followed, once they have a container.
+    /// Requests the logs of new matching tasks once they have a container.
     async fn follow(&self, message: Feed, lines: &mut Merge<Lines>) {
         let view = self.core.raft.view();
         let tasks: Vec<Arc<Task>> = match message {
@@ -234,14 +241,14 @@ impl Reader {
     }
 }
 
-/// Whether a task has, or had, a container that may have written something: also one that starts, or whose checks have not passed yet. A node
-/// that is asked sooner has nothing to answer.
+/// Returns whether a task has or had a container that may have written logs, including one that is
+/// starting or not yet healthy. Before that, its node has nothing to send.
 pub(crate) fn has_container(task: &Task) -> bool {
     let status = &task.status;
     matches!(status.state, TaskState::Starting | TaskState::Running) || (status.state.is_terminal() && status.container.is_some())
 }
 
-/// A node as its users call it.
+/// Returns a node's hostname, or its short id if the node was removed.
 fn name(view: &View, node: NodeId) -> String {
     view.node(node).map_or_else(|| node.short(), |node| node.description.hostname.clone())
 }

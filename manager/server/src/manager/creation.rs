@@ -1,7 +1,8 @@
-//! How a cluster begins: a CA, the first node's certificate, and the first entry of the log, with the cluster, that node and the network
-//! of services that name none.
+//! Creates a cluster: the CA, the first node's certificate, and the first log entry, which contains
+//! the cluster object, that node and the default network.
 //!
-//! In two steps, because Raft's network needs the certificate: [`NewCluster::make`] before Raft starts, [`NewCluster::found`] after.
+//! This takes two steps, because the Raft transport needs the certificate: [`NewCluster::generate`]
+//! before Raft starts, and [`NewCluster::initialize`] afterward.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,50 +20,51 @@ use cluster_types::{
 use crate::ca::{self, CaError, NodeCertificate};
 use crate::clock::Clock;
 
-/// How often the first entry is proposed again after a timeout of two seconds.
+/// How many times the first entry is proposed again after the two-second proposal timeout.
 const FOUNDING_RETRIES: u32 = 150;
-/// Raft's id of a cluster's first manager.
+/// The Raft id of a cluster's first manager.
 pub const FIRST_RAFT_ID: u64 = 1;
 
 /// The incarnation of a new cluster.
 const FIRST_INCARNATION: u64 = 1;
 
-/// What is known of the cluster's first node.
+/// The first node of a new cluster, and the cluster's initial settings.
 #[derive(Debug, Clone)]
 pub struct Birth {
-    /// The cluster's name, for people.
+    /// The cluster's display name.
     pub name: String,
-    /// The node's machine.
+    /// The description of the node's host.
     pub description: NodeDescription,
-    /// Where other nodes reach it.
+    /// The address at which other nodes reach the node.
     pub address: SocketAddr,
-    /// How long its first certificate holds.
+    /// The validity period of the node's first certificate.
     pub certificate_lifetime: Duration,
-    /// The addresses that the cluster may give: [`NetworkPool::standard`] where nobody chose.
+    /// The cluster's address pool. The default is [`NetworkPool::standard`].
     pub network: NetworkPool,
-    /// How its managers seal their disks; none when builds that do not know of that are to join.
+    /// The encryption at rest settings. `None` allows versions without that feature to join.
     pub sealing: Option<Sealing>,
 }
 
-/// A cluster that is about to begin. Secrets are in it: it is kept nowhere.
+/// A cluster that is being created. It contains secrets and is never persisted.
 pub struct NewCluster {
-    /// Its id.
+    /// The cluster id.
     pub cluster: ClusterId,
     /// The first node's id.
     pub node: NodeId,
     /// The first node's certificate, PEM.
     pub certificate_pem: String,
-    /// Its private key, PKCS #8 PEM; for the node's state directory alone.
+    /// The first node's private key as PKCS #8 PEM. It must only be stored in the node's state
+    /// directory.
     pub key_pem: String,
     root: CaRoot,
     birth: Birth,
 }
 
 impl NewCluster {
-    /// Makes the CA and the first node's certificate.
+    /// Generates the CA and the first node's certificate.
     ///
     /// # Errors
-    /// When the machine's random source or clock cannot be used.
+    /// Fails if the system's random number generator or clock is unusable.
     pub fn make(birth: Birth, clock: &dyn Clock) -> Result<Self, CaError> {
         let (cluster, node) = (ClusterId::from_bits(rand::random()), NodeId::from_bits(rand::random()));
         let now = clock.wall();
@@ -75,28 +77,31 @@ impl NewCluster {
         Ok(Self { cluster, node, certificate_pem, key_pem, root, birth })
     }
 
-    /// The root certificate, PEM.
+    /// Returns the root certificate as PEM.
     #[must_use]
     pub fn root_pem(&self) -> &str {
         &self.root.certificate
     }
 
-    /// The first node's credentials.
+    /// Returns the first node's credentials.
     ///
     /// # Errors
-    /// None but a defect.
+    /// An error indicates a bug.
     pub fn credentials(&self) -> Result<Credentials, cluster_api::identity::InvalidCredentials> {
         Credentials::from_pem(&self.certificate_pem, &self.key_pem, self.root_pem())
     }
 
-    /// Writes the first entry through a Raft that was bootstrapped with [`FIRST_RAFT_ID`]. The cluster exists from then on.
+    /// Commits the first entry, which creates the cluster. `raft` must have been bootstrapped with
+    /// [`FIRST_RAFT_ID`].
     ///
     /// # Errors
-    /// When the entry is not committed in time, the log has one already, or the pool has no room for a network.
+    /// Fails if the entry is not committed in time, if the log already has a cluster, or if the
+    /// pool is too small for the default network.
     pub async fn found(&self, raft: &Raft, clock: &dyn Clock) -> Result<(), ApiError> {
         let entry = self.first_entry(clock.now())?;
         let mut proposed = raft.propose(&entry).await;
-        // The only voter needs nobody else to elect itself or to commit, so both errors mean that the host or its disk is slow.
+        // A single voter needs no other manager to be elected or to commit, so both errors mean
+        // that the host or its disk is slow.
         for _ in 0..FOUNDING_RETRIES {
             if !matches!(proposed, Err(ProposeError::Timeout | ProposeError::NotLeader { leader: None })) {
                 break;
@@ -117,7 +122,8 @@ impl NewCluster {
         let objects =
             [Object::Cluster(Arc::new(self.cluster())), Object::Node(Arc::new(self.node())), Object::Network(Arc::new(self.network()?))];
         let changes = objects.map(Change::Create).into();
-        // The same request for the same cluster: after a crash it may be repeated.
+        // Derive the request id from the cluster id, so that the entry can be repeated after a
+        // crash.
         let request = RequestId::from_bits(self.cluster.bits());
         Ok(Entry { request, at, mode: EntryMode::Atomic, changes })
     }
@@ -139,7 +145,8 @@ impl NewCluster {
         }
     }
 
-    /// The network of services that name none. It keeps clear of the nodes' own addresses, which the smallest pools have no room for.
+    /// Returns the default network. It must not overlap the nodes' own addresses, which is not
+    /// possible in the smallest pools.
     fn network(&self) -> Result<Network, ApiError> {
         let pool = self.birth.network;
         let subnet = pool.default_network().filter(|subnet| !subnet.overlaps(pool.nodes()));

@@ -1,5 +1,6 @@
-//! What a cluster is after its managers' majority is gone for good, or when it comes back from a backup: one node is its only manager, and
-//! every other node stays as a worker, with its tasks. Raft's part is `cluster_raft::refound`.
+//! Rewrites the state after a permanent loss of quorum, or when restoring a backup. One node
+//! becomes the only manager, and all other nodes remain as workers with their tasks. The Raft side
+//! of recovery is `cluster_raft::force_new_cluster`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,42 +15,43 @@ use cluster_types::{
 
 use crate::core::in_cluster;
 
-/// Log indexes that are left out: the managers that are given up may have used the next ones, as versions and as Raft ids.
+/// The number of log indexes to skip. The abandoned managers may have used the next indexes as
+/// object versions and Raft ids.
 const GAP: u64 = 1_000_000;
 
-/// The node that goes on as the only manager.
+/// The node that continues as the only manager.
 #[derive(Debug, Clone)]
 pub struct Heir {
-    /// Its id; one that the cluster does not know yet becomes a node of it.
+    /// The node's id. If the cluster has no such node, it is added.
     pub node: NodeId,
-    /// Where other nodes reach it.
+    /// The address at which other nodes reach the node.
     pub address: SocketAddr,
-    /// Its machine.
+    /// The description of the node's host.
     pub description: NodeDescription,
 }
 
-/// A state to found the managers' group anew with.
+/// The starting point of a new Raft group.
 pub struct Recovered {
-    /// It.
+    /// The recovered state.
     pub state: State,
-    /// The heir's seat in the new group.
+    /// The survivor's Raft id in the new group.
     pub raft_id: u64,
 }
 
-/// What is in a backup.
+/// Decodes a backup.
 ///
 /// # Errors
-/// When it is damaged, or of another version.
+/// Fails if the backup is corrupt or was written by an incompatible version.
 pub fn read_backup(bytes: &[u8]) -> Result<Remains, ApiError> {
     let state = State::decode(bytes).map_err(|error| ApiError::precondition(format!("the backup cannot be used: {error}")))?;
     Ok(Remains { state, term: 1 })
 }
 
-/// Gives the cluster to its heir. `now` is the wall clock: of two recoveries that do not know of each other the later one has the higher
-/// incarnation, and rules when they meet (failures A16).
+/// Makes the survivor the only manager of the cluster. `now` is the wall-clock time and becomes the
+/// new incarnation, so that the later of two independent recoveries wins when they meet.
 ///
 /// # Errors
-/// When the state is not of a cluster.
+/// Fails if the state contains no cluster.
 pub fn recover(mut state: State, heir: &Heir, now: Timestamp) -> Result<Recovered, ApiError> {
     let view = state.view();
     let raft_id = view.index().0 + GAP;
@@ -70,7 +72,8 @@ fn reborn(cluster: &Arc<Cluster>, view: &View, heir: &Heir, now: Timestamp) -> C
     Change::Update { object: Object::Cluster(Arc::new(cluster_now)), expect: cluster.meta.version }
 }
 
-/// It comes back as a worker, with a certificate that says so, and can be promoted again.
+/// Demotes an abandoned manager. If it comes back, it gets a worker certificate and can be promoted
+/// again.
 fn given_up(node: &Node) -> [Change; 2] {
     [with_role(node, Role::Worker), Change::Node(node.id, NodeStep::Seat(None))]
 }
@@ -116,7 +119,7 @@ mod tests {
         Heir { node: NodeId::from_bits(number), address: address(host), description: NodeDescription::default() }
     }
 
-    /// A cluster with a first manager at 10.0.0.9.
+    /// Returns the state of a new cluster whose first manager is at 10.0.0.9.
     fn founded() -> State {
         let (description, network) = (NodeDescription::default(), NetworkPool::standard());
         let birth = Birth {

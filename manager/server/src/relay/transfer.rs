@@ -1,4 +1,5 @@
-//! The output of one node becomes the input of another. The two never speak to each other: each has its way to the managers already.
+//! Pipes the output of one node into the input of another. The nodes never connect to each other;
+//! each uses its existing route to the managers.
 
 use bytes::Bytes;
 use cluster_api::pb::from_node::Item as Said;
@@ -8,19 +9,20 @@ use tonic::Status;
 
 use super::Visit;
 
-/// What a node says next of what it does.
+/// A message from a node during a transfer.
 enum Word {
     Output(Bytes),
     Done,
     Other,
 }
 
-/// Passes all on until the second node has taken it. `passed` hears how many bytes go.
+/// Forwards all data, and returns once the target node has finished. `passed` is called with the
+/// size of each chunk.
 pub(crate) async fn transfer(mut from: Visit, mut to: Visit, mut passed: impl FnMut(u64)) -> Result<(), ApiError> {
     let (mut room, mut goes_on) = (i64::from(to.takes), true);
     loop {
         let item = tokio::select! {
-            said = from.said.message(), if goes_on && room > 0 => match word("the node that has the data", said)?.0 {
+            said = from.said.message(), if goes_on && room > 0 => match word("the source node", said)?.0 {
                 Word::Output(bytes) => {
                     let count = bytes.len();
                     room -= i64::try_from(count).unwrap_or(i64::MAX);
@@ -33,7 +35,7 @@ pub(crate) async fn transfer(mut from: Visit, mut to: Visit, mut passed: impl Fn
                 }
                 Word::Other => continue,
             },
-            said = to.said.message() => match word("the node that gets it", said)? {
+            said = to.said.message() => match word("the target node", said)? {
                 (Word::Done, _) if !goes_on => return Ok(()),
                 (_, takes) => {
                     room += i64::from(takes);
@@ -41,19 +43,20 @@ pub(crate) async fn transfer(mut from: Visit, mut to: Visit, mut passed: impl Fn
                 }
             },
         };
-        // Who hears no more has said why.
+        // If the target has stopped reading, its next message contains the reason.
         let _ = to.hears.send(Ok(pb::ToNode { item: Some(item) })).await;
     }
 }
 
-/// What a message means, with how much more input may come.
+/// Classifies a message, and returns it with the number of additional input bytes that the node
+/// accepts.
 fn word(who: &str, said: Result<Option<pb::FromNode>, Status>) -> Result<(Word, u32), ApiError> {
-    let lost = |why: &str| ApiError::unavailable(format!("the connection to {who} broke: {why}"));
-    let message = said.map_err(|status| lost(status.message()))?.ok_or_else(|| lost("it says nothing more"))?;
+    let lost = |why: &str| ApiError::unavailable(format!("the connection to {who} was lost: {why}"));
+    let message = said.map_err(|status| lost(status.message()))?.ok_or_else(|| lost("the stream ended unexpectedly"))?;
     let word = match message.item {
         Some(Said::Output(bytes)) => Word::Output(bytes),
         Some(Said::Exited(0)) => Word::Done,
-        Some(Said::Exited(code)) => return Err(ApiError::precondition(format!("{who} gave up with code {code}"))),
+        Some(Said::Exited(code)) => return Err(ApiError::precondition(format!("{who} failed with exit code {code}"))),
         Some(Said::Failed(reason)) => return Err(ApiError::precondition(format!("{who}: {reason}"))),
         _ => Word::Other,
     };

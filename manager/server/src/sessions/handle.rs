@@ -1,4 +1,4 @@
-//! One open session, as the rest of the manager reaches it.
+//! The handle through which the rest of the manager reaches an open session.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
@@ -12,28 +12,30 @@ use cluster_types::{NodeId, Timestamp, Version};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-/// Messages for the log readers that may wait in one session. A node that does not take them counts as one that does not answer.
+/// The maximum number of messages queued for one session. A node that does not read them is treated
+/// as unresponsive.
 const WAITING_MESSAGES: usize = 64;
 
-/// A session, shared by the task that runs it and by those who wake it or send through it.
+/// The state shared between a session's task and the code that wakes it or sends through it.
 pub(crate) struct Handle {
-    /// Tells it from every other session of this manager.
+    /// A number that is unique among this manager's sessions.
     pub(crate) number: u64,
-    /// Its node.
+    /// The session's node.
     pub(crate) node: NodeId,
     pub(super) arrival: Arrival,
     heard: AtomicU64,
     committed: AtomicU64,
-    /// Whether a status of it can never get into the log: then none after it counts as being there.
+    /// Whether a reported status could not be committed. No later status is acknowledged after
+    /// that.
     lost: AtomicBool,
-    /// Whether its assignments, its network view or its node may have changed.
+    /// Whether the node, its assignments or its network view may have changed.
     changed: AtomicBool,
     progress: Mutex<Progress>,
-    /// Who gets no new requests from the node and has not answered all old ones.
+    /// The addresses to which the node sends no new requests, but still has requests in flight.
     answering: Mutex<BTreeSet<Ipv4Addr>>,
     messages: Mutex<VecDeque<pb::manager_message::Item>>,
     wake: Notify,
-    /// Ends the session.
+    /// Cancel this token to end the session.
     pub(crate) end: CancellationToken,
 }
 
@@ -59,22 +61,22 @@ impl Handle {
         Present { arrival: self.arrival.clone(), heard: self.heard_at() }
     }
 
-    /// A message came.
+    /// Records that a message was received.
     pub(crate) fn hear(&self, now: Timestamp) {
         self.heard.store(now.0, Ordering::Relaxed);
     }
 
-    /// When the last message came.
+    /// Returns the time of the last received message.
     pub(crate) fn heard_at(&self) -> Timestamp {
         Timestamp(self.heard.load(Ordering::Relaxed))
     }
 
-    /// One of the statuses that it reported cannot get into the log.
+    /// Records that one of the reported statuses cannot be committed.
     pub(crate) fn lose(&self) {
         self.lost.store(true, Ordering::Relaxed);
     }
 
-    /// This many of the statuses that it reported are in the log, unless one was lost.
+    /// Records how many of the reported statuses are committed, unless one was dropped.
     pub(crate) fn committed(&self, statuses: u64) {
         if self.lost.load(Ordering::Relaxed) {
             return;
@@ -83,24 +85,25 @@ impl Handle {
         self.wake.notify_one();
     }
 
-    /// How many of its statuses are in the log.
+    /// Returns how many of the reported statuses are committed.
     pub(crate) fn committed_statuses(&self) -> u64 {
         self.committed.load(Ordering::Relaxed)
     }
 
-    /// Has the session look again. One that has not taken up the last such word is not woken again.
+    /// Makes the session re-evaluate the state. If a change is already pending, the session is not
+    /// woken again.
     pub(crate) fn look(&self) {
         if !self.changed.swap(true, Ordering::AcqRel) {
             self.wake.notify_one();
         }
     }
 
-    /// Whether there is a change that the session has not looked at; it does now.
+    /// Returns whether a change is pending, and clears the flag.
     pub(crate) fn take_change(&self) -> bool {
         self.changed.swap(false, Ordering::AcqRel)
     }
 
-    /// Takes note of how far the node has come with its network view. Whether it is further than before.
+    /// Updates the node's network view progress. Returns whether its applied version increased.
     pub(crate) fn progress(&self, note: impl FnOnce(&mut Progress)) -> bool {
         let mut progress = self.locked();
         let before = progress.applied();
@@ -108,12 +111,13 @@ impl Handle {
         progress.applied() > before
     }
 
-    /// The newest state whose network view the node has applied.
+    /// Returns the latest network view version that the node has applied.
     pub(super) fn applied(&self) -> Version {
         self.locked().applied()
     }
 
-    /// Takes note of whom the node waits for. Whether it is another set than before.
+    /// Sets the addresses to which the node has requests in flight. Returns whether the set
+    /// changed.
     pub(crate) fn set_answering(&self, addresses: BTreeSet<Ipv4Addr>) -> bool {
         let mut answering = self.answering.lock().unwrap_or_else(PoisonError::into_inner);
         std::mem::replace(&mut *answering, addresses) != *answering
@@ -123,7 +127,7 @@ impl Handle {
         self.answering.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Sends a message through the session. Whether there is room for it.
+    /// Queues a message for the agent. Returns false if the queue is full.
     pub(crate) fn send(&self, message: pb::manager_message::Item) -> bool {
         let mut messages = self.messages.lock().unwrap_or_else(PoisonError::into_inner);
         let room = messages.len() < WAITING_MESSAGES;
@@ -135,7 +139,7 @@ impl Handle {
         room
     }
 
-    /// The messages that wait.
+    /// Takes all queued messages.
     pub(crate) fn take_messages(&self) -> VecDeque<pb::manager_message::Item> {
         std::mem::take(&mut *self.messages.lock().unwrap_or_else(PoisonError::into_inner))
     }

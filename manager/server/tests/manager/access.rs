@@ -1,4 +1,5 @@
-//! Access tokens: what each opens from a host that is no part of the cluster, and that it opens nothing once it is gone.
+//! Tests of access tokens: what each role allows from a host outside the cluster, and that a
+//! removed or expired token allows nothing.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use tonic::{Code, Request, Status};
 use crate::agent::Agent;
 use crate::testbed::{Bed, PATIENCE, description, spec};
 
-/// A way in for who has a token alone.
+/// Returns a channel for a client that has only a token.
 pub(crate) fn channel(bed: &Bed, token: &str) -> Channel {
     let token: AccessToken = token.parse().unwrap();
     tls::connect_pinned(&bed.address.to_string(), token.ca_digest).unwrap()
@@ -24,7 +25,7 @@ pub(crate) async fn token(bed: &Bed, name: &str, access: pb::Access, life: Optio
     Ok(bed.control.clone().create_token(request).await?.into_inner().text)
 }
 
-/// A request of who has a token.
+/// Returns a request that is authenticated with a token.
 fn with<T>(token: &str, message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert(caller::TOKEN, token.parse().unwrap());
@@ -39,7 +40,7 @@ fn control(bed: &Bed, token: &str) -> pb::control_client::ControlClient<Channel>
 async fn a_token_is_made_once_and_what_it_opened_ends_with_it() {
     let bed = Bed::new().await;
     let text = token(&bed, "ci", pb::Access::Read, None).await.unwrap();
-    assert_eq!(token(&bed, "ci", pb::Access::Read, None).await.unwrap(), text, "the request was only tried again");
+    assert_eq!(token(&bed, "ci", pb::Access::Read, None).await.unwrap(), text, "a retry returns the same token");
     let again = pb::CreateTokenRequest { name: "ci".into(), ..Default::default() };
     assert_eq!(ApiError::from(bed.control.clone().create_token(again).await.unwrap_err()).code, code::NAME_TAKEN);
 
@@ -64,7 +65,7 @@ async fn a_token_ends_by_itself() {
     assert_eq!(ApiError::from(nodes().await.unwrap_err()).code, code::TOKEN);
 }
 
-/// Through a container that reaches into its host, who may deploy would be the operator.
+/// A container with host access would give the deploy role operator privileges.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_may_deploy_stays_within_containers() {
     let bed = Bed::new().await;
@@ -81,7 +82,7 @@ async fn who_may_deploy_stays_within_containers() {
     let refusal = control(&bed, &text).create_service(create(&reaching)).await.unwrap_err();
     assert!(refusal.message().contains("the bind mount of /etc"), "{refusal}");
 
-    // The operator may; then the token scales it, and does nothing else with it.
+    // The operator may create the service. The token may then scale it, but make no other change.
     let request = pb::CreateServiceRequest { spec: Some(reaching.clone()), ..Default::default() };
     bed.control.clone().create_service(request).await.unwrap();
     let update = |spec: &pb::ServiceSpec| {
@@ -94,7 +95,8 @@ async fn who_may_deploy_stays_within_containers() {
     reaching.task.as_mut().unwrap().container.as_mut().unwrap().mounts.clear();
     assert_eq!(control(&bed, &text).update_service(update(&reaching)).await.unwrap_err().code(), Code::PermissionDenied);
     bed.until_running("agent", 2).await;
-    // Nor is there a way to the daemon of a host, which does all that it is asked.
+    // The token also cannot exec into the container or reach a host's daemon, which executes any
+    // request.
     for what in [What::Exec(pb::Exec::default()), What::Talk(pb::Talk {}), What::Upgrade(pb::Upgrade::default())] {
         let errand = pb::ToNode { item: Some(pb::to_node::Item::Errand(pb::Errand { reference: "agent".into(), what: Some(what) })) };
         let refusal = control(&bed, &text).relay(with(&text, tokio_stream::once(errand))).await.unwrap_err();

@@ -1,4 +1,5 @@
-//! A fake agent: the real protocol over real TLS, containers that run at once, and a data path that is whatever the last view says.
+//! A fake agent. It speaks the real protocol over real TLS, its containers start instantly, and its
+//! network is simply the last view that it received.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -17,7 +18,7 @@ use tonic::{Status, Streaming};
 
 use crate::testbed::{Bed, description};
 
-/// What an agent was told last.
+/// The shared record of what an agent has received.
 pub(crate) type Told = Arc<Mutex<Seen>>;
 
 #[derive(Debug, Default)]
@@ -29,26 +30,26 @@ pub(crate) struct Seen {
     pub(crate) summons: Vec<pb::Summons>,
     pub(crate) usage_wanted: Vec<pb::UsageWanted>,
     pub(crate) renewals: u32,
-    /// The network view, as far as all of its pieces have come.
+    /// The last complete network view.
     pub(crate) view: ViewItems,
-    /// The version of it.
+    /// The version of that view.
     pub(crate) version: u64,
-    /// How many views came, each counted once.
+    /// The number of complete views received.
     pub(crate) views: u32,
-    /// Pieces of a view that is not complete yet.
+    /// The chunks of an incomplete view.
     pieces: ViewDelivery,
-    /// How many turnovers came.
+    /// The number of endpoint deltas received.
     pub(crate) turnovers: usize,
-    /// Views are taken but not acknowledged: the host's data path hangs.
+    /// Whether views are applied without being acknowledged, as if the host's network setup hung.
     pub(crate) silent: bool,
-    /// The tasks that it was ever told to stop.
+    /// All tasks that the agent has been told to stop.
     pub(crate) stopped: BTreeSet<String>,
-    /// Whether a task was assigned whose networks no view has shown.
+    /// Whether a task was assigned before its networks appeared in a view.
     pub(crate) surprised: bool,
 }
 
 impl Seen {
-    /// The addresses that a service's name leads to here.
+    /// Returns the addresses that a service name resolves to on this node.
     pub(crate) fn endpoints(&self, service: &str) -> Vec<Ipv4Addr> {
         let service = self.view.values().find_map(|item| match &**item {
             ViewItem::Service(view) if view.name == service => Some(view),
@@ -58,7 +59,7 @@ impl Seen {
     }
 }
 
-/// The nonce of an agent that is older than turnovers.
+/// The nonce that makes an agent behave like a version without endpoint deltas.
 pub(crate) const EARLIER: &str = "earlier";
 
 pub(crate) struct Agent {
@@ -68,7 +69,7 @@ pub(crate) struct Agent {
 }
 
 impl Agent {
-    /// The node `w1` with an agent that runs so many tasks of the service `web`.
+    /// Starts node `w1` with an agent that runs `tasks` tasks of the service `web`.
     pub(crate) async fn with_tasks(bed: &Bed, tasks: u64) -> (Credentials, Self) {
         let own = bed.join("w1").await;
         let agent = Self::start("w1", "n", bed.channel(&own));
@@ -92,12 +93,12 @@ impl Agent {
         Self { told, up, running }
     }
 
-    /// Says something of its own accord.
+    /// Sends an unsolicited message.
     pub(crate) async fn say(&self, item: Up) {
         self.up.send(pb::AgentMessage { item: Some(item) }).await.unwrap();
     }
 
-    /// Acknowledges what it was shown, and from now on at once.
+    /// Acknowledges the current view, and acknowledges later views immediately.
     pub(crate) async fn speak(&self) {
         let version = {
             let mut seen = self.told.lock().unwrap();
@@ -107,12 +108,12 @@ impl Agent {
         self.say(Up::NetworkApplied(pb::NetworkApplied { version })).await;
     }
 
-    /// The agent's host dies: its connection breaks.
+    /// Simulates a host failure by dropping the connection.
     pub(crate) fn kill(self) {
         self.running.abort();
     }
 
-    /// Why the manager ended the session.
+    /// Waits for the manager to end the session, and returns the status.
     pub(crate) async fn ended(self) -> Status {
         tokio::time::timeout(crate::testbed::PATIENCE, self.running).await.unwrap().unwrap().unwrap_err()
     }
@@ -142,7 +143,7 @@ async fn serve(up: mpsc::Sender<pb::AgentMessage>, mut down: Streaming<pb::Manag
     }
 }
 
-/// Takes note of a message; says of what it asks for that it is done.
+/// Records a message and returns the reply, which reports any requested work as done.
 fn take(seen: &mut Seen, message: pb::ManagerMessage) -> Option<Up> {
     let stamp = message.stamp.unwrap();
     match message.item.unwrap() {
@@ -153,7 +154,7 @@ fn take(seen: &mut Seen, message: pb::ManagerMessage) -> Option<Up> {
             return assign(seen, piece);
         }
         Down::Network(piece) => {
-            assert_eq!(stamp.sequence, seen.sequence, "views do not count");
+            assert_eq!(stamp.sequence, seen.sequence, "views do not advance the sequence");
             return show(seen, piece);
         }
         Down::ReportsCommitted(count) => seen.committed = count,
@@ -174,7 +175,7 @@ fn assign(seen: &mut Seen, piece: pb::Assignments) -> Option<Up> {
     for assignment in piece.put {
         let networks = assignment.addresses.iter().map(|has| ViewKey::Network(has.network.parse().unwrap()));
         let known = networks.fold(seen.views > 0, |known, key| known && seen.view.contains_key(&key));
-        // A task that ended needs no network.
+        // A terminated task needs no network.
         seen.surprised |= !known && assignment.desired() <= pb::DesiredState::DesiredRunning;
         if assignment.desired() >= pb::DesiredState::DesiredShutdown {
             seen.stopped.insert(assignment.task.clone());

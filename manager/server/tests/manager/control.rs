@@ -1,4 +1,4 @@
-//! The control API: references, errors, versions, idempotency, pages.
+//! Tests of the control API: references, errors, versions, idempotency and pagination.
 
 use cluster_api::status::{ApiError, code};
 use cluster_api::{Kind, pb};
@@ -46,7 +46,7 @@ async fn a_retried_request_is_applied_once() {
         request_id: request_id.into(),
         ..Default::default()
     };
-    // What it is given makes another version of it.
+    // Allocating the VIP changes the service's version, so wait for that first.
     bed.until("it has an address", async || !bed.service("web").await.endpoint.unwrap().vips.is_empty()).await;
     let version = bed.service("web").await.meta.unwrap().version;
     let updated = control.update_service(update(version, 4, "a")).await.unwrap().into_inner().service.unwrap();
@@ -68,7 +68,7 @@ async fn objects_are_found_by_id_prefix_and_name() {
     assert_eq!(bed.service(&service.id[..8]).await.id, service.id);
     assert_eq!(bed.node(&node.id).await.id, node.id);
     assert!(node.leader && node.reachable);
-    bed.until("the tasks are made", async || bed.tasks("web").await.len() == 2).await;
+    bed.until("the tasks are created", async || bed.tasks("web").await.len() == 2).await;
     let list = |reference: String| pb::ListTasksRequest { reference, ..Default::default() };
     let found = bed.control.clone().list_tasks(list("web.2".into())).await.unwrap().into_inner().tasks;
     assert_eq!(found.iter().map(|task| task.slot).collect::<Vec<_>>(), [2]);
@@ -83,7 +83,7 @@ async fn objects_are_found_by_id_prefix_and_name() {
 async fn a_long_list_comes_in_pages() {
     let bed = Bed::new().await;
     bed.create("web", 1_200).await;
-    bed.until("all tasks are made", async || {
+    bed.until("all tasks are created", async || {
         let cluster = bed.control.clone().get_cluster(pb::GetClusterRequest {}).await.unwrap().into_inner();
         cluster.tasks == 1_200
     })

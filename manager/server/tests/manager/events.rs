@@ -1,4 +1,5 @@
-//! Events: one story, whoever tells it, and nothing of it is lost or told twice when the leader changes.
+//! Tests of events: every manager reports the same sequence, and no event is lost or repeated when
+//! the leader changes.
 
 use cluster_api::pb;
 use cluster_api::pb::events_request::Since;
@@ -9,14 +10,14 @@ use crate::agent::Agent;
 use crate::members::{persist, three};
 use crate::testbed::Bed;
 
-/// From the beginning of the cluster.
+/// Selects all events since the cluster was created.
 const ALL: Option<Since> = Some(Since::SinceMs(0));
 
 async fn open(bed: &Bed, request: pb::EventsRequest) -> Streaming<pb::EventsResponse> {
     persist(async || bed.control.clone().events(request.clone()).await).await.into_inner()
 }
 
-/// The words of all that happened so far.
+/// Returns all events so far that match a filter.
 async fn past(bed: &Bed, filter: pb::EventFilter) -> Vec<pb::Event> {
     let mut told = Vec::new();
     let mut stream = open(bed, pb::EventsRequest { since: ALL, past_only: true, filter: Some(filter), ..Default::default() }).await;
@@ -27,7 +28,7 @@ async fn past(bed: &Bed, filter: pb::EventFilter) -> Vec<pb::Event> {
     told
 }
 
-/// Reads until a service is made, and gives the place up to which that was.
+/// Reads until a service is created, and returns the cursor at that point.
 async fn until_created(stream: &mut Streaming<pb::EventsResponse>, name: &str, told: &mut Vec<pb::Event>) -> pb::EventPlace {
     while !told.iter().any(|event| event.name == name) {
         let response = stream.message().await.unwrap().unwrap();
@@ -36,7 +37,7 @@ async fn until_created(stream: &mut Streaming<pb::EventsResponse>, name: &str, t
             return response.place.unwrap();
         }
     }
-    panic!("{name} was there before");
+    panic!("{name} was already in the events");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -52,7 +53,8 @@ async fn a_follower_goes_on_at_the_next_leader_without_loss_or_repetition() {
 
     first.kill().await;
     drop(agent.ended().await);
-    // What had been sent is lost with the connection: he goes on after what he has read.
+    // Discard the rest of the stream, as if it were lost with the connection. The client resumes
+    // after the last event that it read.
     while stream.message().await.is_ok() {}
     let create = pb::CreateServiceRequest { spec: Some(crate::testbed::spec("more", 1)), request_id: "1".into(), ..Default::default() };
     persist(async || second.control.clone().create_service(create.clone()).await).await;
@@ -92,7 +94,7 @@ async fn without_a_leader_the_past_is_told_and_marked() {
     second.kill().await;
     third.kill().await;
     let mut answer = None;
-    // Until it has noticed that it leads nobody.
+    // Retry until the manager notices that it has lost its quorum.
     while answer.as_ref().is_none_or(|answer: &tonic::Response<_>| !answer.metadata().contains_key(OLD)) {
         let request = pb::EventsRequest { since: ALL, past_only: true, ..Default::default() };
         answer = Some(first.control.clone().events(request).await.unwrap());

@@ -1,4 +1,5 @@
-//! What a host without a certificate can take of a manager, and that others do not notice.
+//! Tests that unauthenticated clients can use only limited resources of a manager, and do not
+//! affect other clients.
 
 use std::net::SocketAddr;
 
@@ -30,7 +31,7 @@ async fn a_worker_joins_at_once_while_thousands_of_connections_say_nothing() {
     drop(silent);
 }
 
-/// The code with which a request ends whose message never does.
+/// Sends a request whose body never ends, and returns the resulting status code.
 async fn endless(channel: tonic::transport::Channel) -> Code {
     let begun = futures::stream::iter([Ok::<_, Status>(http_body::Frame::data(bytes::Bytes::from_static(&[0, 0, 0, 1, 0, 7])))]);
     let body = Body::new(StreamBody::new(begun.chain(futures::stream::pending())));
@@ -46,7 +47,8 @@ async fn requests_that_never_end_are_ended_and_are_in_nobodys_way() {
     let channel = tls::connect_pinned(&bed.address.to_string(), token.ca_digest).unwrap();
     let requests: Vec<_> = (0..200).map(|_| tokio::spawn(endless(channel.clone()))).collect();
     let mut ends = futures::stream::iter(requests).buffer_unordered(200);
-    // An address has 64 at a time, and each further one sends the oldest away: when so many have ended, all have come.
+    // Each address may have 64 requests at a time, and each further one evicts the oldest. Once
+    // this many have ended, all requests have arrived.
     let sent_away: Vec<Code> = ends.by_ref().take(200 - 64).map(Result::unwrap).collect().await;
     assert!(sent_away.iter().all(|code| *code == Code::ResourceExhausted), "{sent_away:?}");
     bed.join("w1").await;

@@ -1,4 +1,5 @@
-//! Many agents at once: everything is placed, told and acknowledged, with few log entries.
+//! A load test with many agents: all tasks are scheduled, delivered and acknowledged with few log
+//! entries.
 
 use std::time::Instant;
 
@@ -19,7 +20,7 @@ async fn many_agents_cost_few_entries() {
     let mut agents = Vec::new();
     for (number, credentials) in credentials.iter().enumerate() {
         agents.push(Agent::start(&format!("w{number}"), "n", bed.channel(credentials)));
-        // Handshakes take their time: not all at once.
+        // Handshakes are slow, so do not start them all at once.
         if number % 16 == 15 {
             bed.until_ready(&format!("w{number}")).await;
         }

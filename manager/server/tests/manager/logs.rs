@@ -1,4 +1,4 @@
-//! Logs: from the nodes that have them, and only from those.
+//! Tests that logs are collected from the nodes that have them, and accepted only from those nodes.
 
 use cluster_api::pb;
 use cluster_api::pb::dispatcher_client::DispatcherClient;
@@ -9,12 +9,12 @@ use tonic::transport::Channel;
 use crate::agent::Agent;
 use crate::testbed::{Bed, PATIENCE, spec};
 
-/// Publishes one line of each task that the agent was last asked for.
+/// Publishes one line for each task in the agent's last log request.
 async fn publish(agent: &Agent, channel: Channel) -> Result<(), tonic::Status> {
     publish_at(agent, channel, &[1]).await
 }
 
-/// The same with a line for each of these moments.
+/// Like [`publish`], but with one line per task for each timestamp.
 async fn publish_at(agent: &Agent, channel: Channel, times: &[u64]) -> Result<(), tonic::Status> {
     let wanted = agent.told.lock().unwrap().logs_wanted.last().cloned().unwrap();
     let line = |task: &String, at_ns: u64| pb::PublishedLine { task: task.clone(), at_ns, text: b"hello".to_vec(), ..Default::default() };
@@ -68,7 +68,7 @@ async fn lines_come_with_names_and_a_node_without_a_session_is_named() {
     assert!(task.starts_with("web."), "{task}");
 }
 
-/// A stack is all of its services; a service and a stack of one name are told apart, and several are read as one.
+/// A stack selects all of its services, and several references are read as one stream.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_lines_of_a_stack_are_those_of_its_services() {
     let bed = Bed::new().await;
@@ -120,7 +120,8 @@ async fn the_lines_of_all_nodes_come_in_the_order_of_their_times() {
         until_asked(&one, asked).await;
         until_asked(&other, asked).await;
         let (left, right) = (bed.channel(&first), bed.channel(&second));
-        // Side by side: a node waits until the reader has taken its lines.
+        // Publish and read concurrently, because a node blocks until the reader has taken its
+        // lines.
         let read = async {
             let mut times = Vec::new();
             while times.len() < 6 {
@@ -140,7 +141,7 @@ async fn of_a_place_the_last_task_that_ran_is_read() {
     let own = bed.join("w1").await;
     let agent = Agent::start("w1", "n", bed.channel(&own));
     let mut spec = crate::testbed::spec("web", 1);
-    // The next task waits for longer than the test lasts.
+    // Delay the next task for longer than the test runs.
     let task = spec.task.as_mut().unwrap();
     task.restart.as_mut().unwrap().delay_ms = 3_600_000;
     task.restart.as_mut().unwrap().max_delay_ms = 3_600_000;
@@ -188,10 +189,10 @@ async fn a_follower_hears_of_new_tasks_and_a_silent_node_is_named() {
     assert_ne!(wanted[0].subscription, wanted[1].subscription, "an agent answers each subscription once");
     assert!(wanted.iter().all(|wanted| wanted.follow && wanted.tasks.len() == 1));
     let message = lines.message().await.unwrap().unwrap();
-    assert!(matches!(message.item, Some(Item::Notice(notice)) if notice.node == "w1" && notice.text.contains("did not answer")));
+    assert!(matches!(message.item, Some(Item::Notice(notice)) if notice.node == "w1" && notice.text.contains("did not respond")));
 }
 
-/// As after a change of leader, when the reader is there sooner than the nodes.
+/// This happens after a leader change, when the reader reconnects before the nodes do.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_asks_again_when_a_node_comes_that_was_not_there() {
     let bed = Bed::new().await;
@@ -202,15 +203,15 @@ async fn a_follower_asks_again_when_a_node_comes_that_was_not_there() {
     let message = lines.message().await.unwrap().unwrap();
     assert!(matches!(message.item, Some(Item::Notice(notice)) if notice.node == "w1"));
     let agent = Agent::start("w1", "n2", bed.channel(&own));
-    assert_eq!(lines.message().await.unwrap_err().code(), Code::Unavailable, "the reader knows where to go on");
+    assert_eq!(lines.message().await.unwrap_err().code(), Code::Unavailable, "the client must resume the stream");
     let mut lines = reader(&bed, true).await;
     until_asked(&agent, 1).await;
     agent.kill();
     let _agent = Agent::start("w1", "n3", bed.channel(&own));
-    assert_eq!(lines.message().await.unwrap_err().code(), Code::Unavailable, "the new session was asked for nothing");
+    assert_eq!(lines.message().await.unwrap_err().code(), Code::Unavailable, "the new session has no log request");
 }
 
-/// As just after the start of its daemon.
+/// This happens just after the node's daemon has started.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_lines_of_a_node_that_comes_in_a_moment_are_not_missing() {
     let bed = Bed::new().await;

@@ -1,4 +1,4 @@
-//! Managers that come, lead, go and die.
+//! Tests of managers that join, lead, leave and fail.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ pub(crate) async fn three() -> [Bed; 3] {
 
 async fn three_after(first: Bed) -> [Bed; 3] {
     let (second, third) = (first.join_manager("m2").await, first.join_manager("m3").await);
-    // Also those that are to go on without the leader.
+    // Wait on the followers as well, because they must continue without the leader.
     for bed in [&first, &second, &third] {
         until_voters(bed, 3).await;
     }
@@ -31,14 +31,14 @@ async fn until_voters(bed: &Bed, count: usize) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waiting).await.unwrap_or_else(|_| panic!("never {count} voters: {:?}", bed.manager.raft().membership()));
+    tokio::time::timeout(PATIENCE, waiting).await.unwrap_or_else(|_| panic!("timed out waiting for {count} voters: {:?}", bed.manager.raft().membership()));
 }
 
 pub(crate) fn role(name: &str, role: pb::Role) -> pb::UpdateNodeRequest {
     pb::UpdateNodeRequest { reference: name.into(), role: Some(role.into()), ..Default::default() }
 }
 
-/// Repeats a request while there is no leader, as a client does.
+/// Retries a request while there is no leader, as a client does.
 pub(crate) async fn persist<T, F: AsyncFnMut() -> Result<T, tonic::Status>>(mut request: F) -> T {
     let trying = async {
         loop {
@@ -73,7 +73,7 @@ async fn any_manager_takes_requests_and_another_one_follows_a_dead_leader() {
     third.until_running("web", 5).await;
 }
 
-/// The clock of a machine that is an hour ahead.
+/// The clock of a host that is one hour ahead.
 struct Ahead(SystemClock);
 
 impl Clock for Ahead {
@@ -103,7 +103,7 @@ async fn the_clusters_time_does_not_go_back_with_a_change_of_leader() {
     drop(third);
 }
 
-/// Whether an answer says of itself that it may be old.
+/// Returns whether a response is marked as stale.
 fn old<T: std::fmt::Debug>(answer: Result<tonic::Response<T>, tonic::Status>) -> bool {
     answer.unwrap().metadata().contains_key(cluster_api::place::OLD)
 }
@@ -147,10 +147,10 @@ async fn managers_are_demoted_and_promoted_again_and_the_last_one_stays() {
     let [first, second, third] = three().await;
     let demoted = persist(async || first.control.clone().update_node(role("m3", pb::Role::WorkerNode)).await).await;
     assert_eq!(demoted.into_inner().node.unwrap().spec.unwrap().role(), pb::Role::WorkerNode);
-    first.until("m3 gave its seat up", async || first.node("m3").await.manager.is_none()).await;
+    first.until("m3 is no longer a raft member", async || first.node("m3").await.manager.is_none()).await;
     until_voters(&first, 2).await;
 
-    // The leader itself: another one leads, then it goes.
+    // Demote the leader itself: it transfers leadership and then leaves the group.
     persist(async || second.control.clone().update_node(role("m1", pb::Role::WorkerNode)).await).await;
     until_voters(&second, 1).await;
     let gone = async || {

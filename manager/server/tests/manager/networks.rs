@@ -1,4 +1,4 @@
-//! Networks over the control API, and what nodes and services say of them.
+//! Tests of networks through the control API, and of the network status of nodes and services.
 
 use cluster_api::pb::agent_message::Item as Up;
 use cluster_api::status::{ApiError, code};
@@ -133,10 +133,10 @@ async fn what_a_node_says_of_its_data_path_is_shown_where_it_matters() {
     bed.until("the conflict is known", async || !bed.service("web").await.port_conflicts.is_empty()).await;
     let words = bed.service("web").await.port_conflicts;
     let failing = "the network is failing on w1, where it has tasks: run `cluster doctor NODE`";
-    assert_eq!(words, ["port 8080/tcp is not open on w1: another program has it", failing]);
+    assert_eq!(words, ["port 8080/tcp is not open on w1: another process is using it", failing]);
     assert_eq!(bed.node("w1").await.network.unwrap().trouble.unwrap().len(), cluster_types::limits::ERROR_BYTES);
 
-    // The same again is no news; then all is well.
+    // Send the same status again, which is not a change, and then a healthy one.
     let before = bed.node("w1").await.meta.unwrap().version;
     agent.say(Up::Network(network)).await;
     agent.say(Up::Network(pb::NodeNetwork::default())).await;

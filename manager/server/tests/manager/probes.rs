@@ -1,4 +1,5 @@
-//! Probes of nodes that want to join: for whom, where to, and how many at once.
+//! Tests of probes for joining nodes: who may request one, where it is sent, and how many run at
+//! once.
 
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
@@ -11,7 +12,7 @@ use cluster_types::{JoinToken, NetworkPool, Role};
 
 use crate::testbed::Bed;
 
-/// Keeps what it was asked for.
+/// A prober that records its probes.
 #[derive(Default)]
 struct Recorder(Mutex<Vec<Probe>>);
 
@@ -56,19 +57,19 @@ async fn a_holder_of_a_token_is_probed_at_its_own_address_alone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_some_are_probed_at_once() {
-    // The recorder keeps every probe, and with it its turn.
+    // The recorder keeps every probe, and so never releases its permit.
     let bed = Bed::with(ManagerConfig { prober: Some(Arc::new(Recorder::default())), ..ManagerConfig::default() }).await;
     let token = bed.token(Role::Worker).await;
     for _ in 0..16 {
         assert_eq!(ask(&bed, &token, "127.0.0.1", &[7; 16]).await.unwrap().not_checked, "");
     }
     let one_more = ask(&bed, &token, "127.0.0.1", &[7; 16]).await.unwrap();
-    assert!(one_more.not_checked.contains("too many"), "{one_more:?}");
+    assert!(one_more.not_checked.contains("busy probing other nodes"), "{one_more:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_manager_that_cannot_probe_says_so_and_tells_the_pool() {
     let bed = Bed::new().await;
     let answer = ask(&bed, &bed.token(Role::Manager).await, "127.0.0.1", &[7; 16]).await.unwrap();
-    assert!(answer.pool.is_some() && answer.not_checked.contains("no overlay"), "{answer:?}");
+    assert!(answer.pool.is_some() && answer.not_checked.contains("not part of an overlay"), "{answer:?}");
 }

@@ -1,4 +1,5 @@
-//! Callers and the nodes of their containers: they meet at the manager that was asked, and nobody comes between them.
+//! Tests of the relay: a client and a container's node meet at the manager that the client
+//! contacted, and no other node can intercept the stream.
 
 use cluster_api::pb;
 use cluster_api::pb::dispatcher_client::DispatcherClient;
@@ -14,7 +15,7 @@ use crate::testbed::{Bed, PATIENCE};
 
 type Answer = Result<Streaming<pb::FromNode>, Status>;
 
-/// Somebody who wants something of a service.
+/// A client with an open relay request.
 struct Caller {
     says: mpsc::Sender<pb::ToNode>,
     answer: tokio::task::JoinHandle<Answer>,
@@ -41,11 +42,11 @@ pub(crate) async fn summoned(agent: &Agent) -> pb::Summons {
     tokio::time::timeout(PATIENCE, summons).await.unwrap()
 }
 
-/// A node comes for an errand, and says these words.
+/// Connects back as a node for a relay request, and sends the given messages.
 pub(crate) async fn come(bed: &Bed, node: &Credentials, id: &str, words: &[Said]) -> Result<Streaming<pb::ToNode>, Status> {
     let first = Said::Errand(id.to_owned());
     let messages: Vec<_> = std::iter::once(&first).chain(words).map(|item| pb::FromNode { item: Some(item.clone()), takes: 9 }).collect();
-    // The stream stays open: a node listens on.
+    // Keep the stream open, as a real node does.
     let said = futures::StreamExt::chain(tokio_stream::iter(messages), tokio_stream::pending());
     DispatcherClient::new(bed.channel(node)).serve(said).await.map(tonic::Response::into_inner)
 }
@@ -60,7 +61,7 @@ async fn a_caller_and_the_node_of_a_task_hear_each_other_and_each_others_end() {
     let mut heard = come(&bed, &own, &summons.id, &[Said::Output(b"hello".as_slice().into())]).await.unwrap();
     let mut answer = caller.answer.await.unwrap().unwrap();
     let first = answer.message().await.unwrap().unwrap();
-    let Some(Said::Reached(reached)) = first.item else { panic!("nobody was reached") };
+    let Some(Said::Reached(reached)) = first.item else { panic!("the first message does not identify the target") };
     assert_eq!((reached.task_name.as_str(), reached.node_hostname.as_str(), first.takes), ("web.1", "w1", 9));
     assert_eq!(answer.message().await.unwrap().unwrap().item, Some(Said::Output(b"hello".as_slice().into())));
     caller.says.send(pb::ToNode { item: Some(Asked::Input(b"you".as_slice().into())) }).await.unwrap();
@@ -93,7 +94,7 @@ async fn who_cannot_be_reached_is_named_at_once() {
     bed.scale("web", 0).await;
     bed.until("web has no containers", async || {
         let refused = ApiError::from(call(&bed, "web").answer.await.unwrap().unwrap_err());
-        refused.message == "no container of web runs" && refused.hint.as_deref() == Some("see why: cluster service ps web")
+        refused.message == "web has no running container" && refused.hint.as_deref() == Some("see why: cluster service ps web")
     })
     .await;
 }

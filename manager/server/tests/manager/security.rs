@@ -1,4 +1,5 @@
-//! Who may do what: every method against every kind of caller, tokens, removed nodes, forged reports.
+//! Authorization tests: every method against every kind of caller, tokens, removed nodes and forged
+//! reports.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -21,12 +22,12 @@ use crate::access;
 use crate::agent::Agent;
 use crate::testbed::{Bed, description};
 
-/// A message without a field.
+/// The size of a message with no fields.
 const EMPTY: usize = 0;
-/// More than any method takes.
+/// A size that exceeds the limit of every method.
 const TOO_LARGE: usize = 4 << 20;
 
-/// The status with which a message of `size` zeros to `path` ends.
+/// Sends a message of `size` zero bytes to `path`, and returns the status code.
 async fn knock(channel: Channel, token: &str, path: &str, size: usize) -> Code {
     let mut message = vec![0; 5 + size];
     message[1..5].copy_from_slice(&u32::try_from(size).unwrap().to_be_bytes());
@@ -63,10 +64,10 @@ async fn every_method_refuses_every_caller_that_it_is_not_for() {
         callers.push((Some(cluster_types::Access::from(access).into()), access::channel(&bed, &token), token));
     }
     callers.push((Some(CallerKind::Anyone), pinned, String::new()));
-    // What a host's socket alone has is not here.
+    // Skip the services that are only available on a host's local socket.
     let mut methods: Vec<_> =
         TABLE.iter().filter(|(path, _)| ![".Local/", ".Lock/"].iter().any(|service| path.contains(service))).collect();
-    // Who has left may call nothing.
+    // Call `Leave` last, because a node that has left cannot call anything.
     methods.sort_by_key(|(path, _)| path.ends_with("Dispatcher/Leave"));
     for (path, _) in methods {
         for (kind, channel, token) in &callers {
@@ -75,16 +76,17 @@ async fn every_method_refuses_every_caller_that_it_is_not_for() {
             let code = knock(channel.clone(), token, path, TOO_LARGE).await;
             let expected = if may { [Code::ResourceExhausted, Code::OutOfRange] } else { [refusal; 2] };
             assert!(expected.contains(&code), "too large a message to {path} as {kind:?}: {code:?}");
-            // The last thing that is asked: an empty message may do what it says, such as leave.
+            // Send the empty message last, because it may take effect, as it does for `Leave`.
             let code = knock(channel.clone(), token, path, EMPTY).await;
-            // A method that is for the caller may find fault with an empty message, but not with the caller.
+            // These methods reject an empty message because it has no join token, even from an
+            // allowed caller.
             let finds_fault = may && ["Ca/Issue", "Ca/Probe"].iter().any(|end| path.ends_with(end));
             assert!(finds_fault || (code == refusal) != may, "{path} as {kind:?}: {code:?}");
         }
     }
 }
 
-/// The credentials of a node that was a manager, and is a worker now.
+/// Returns the credentials of a manager that has since been demoted to a worker.
 async fn former_manager(bed: &Bed, hostname: &str) -> Credentials {
     let credentials = bed.join_with(&bed.token(Role::Manager).await, hostname).await.unwrap();
     bed.control.clone().update_node(crate::members::role(hostname, pb::Role::WorkerNode)).await.unwrap();
@@ -104,7 +106,7 @@ async fn tokens_are_checked_and_replaced() {
     assert_eq!(ApiError::from(bed.join_with(&token, "w").await.unwrap_err()).code, code::TOKEN);
     assert_eq!(bed.join_with(&fresh, "w").await.unwrap().identity().role, Role::Worker);
     let nodes = bed.control.clone().list_nodes(pb::ListNodesRequest::default()).await.unwrap().into_inner().nodes;
-    assert_eq!(nodes.len(), 2, "nothing is half joined");
+    assert_eq!(nodes.len(), 2, "a rejected join leaves no node behind");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -170,7 +172,7 @@ async fn a_copied_agent_is_refused() {
     let first = Agent::start("w1", "a", bed.channel(&credentials));
     bed.until_ready("w1").await;
     let _second = Agent::start("w1", "b", bed.channel(&credentials));
-    assert_eq!(first.ended().await.code(), Code::Aborted, "the agent's next start takes the place of the one before");
+    assert_eq!(first.ended().await.code(), Code::Aborted, "a restarted agent replaces the previous one");
     let back = Agent::start("w1", "a", bed.channel(&credentials)).ended().await;
     assert_eq!(back.code(), Code::AlreadyExists);
 }
@@ -181,18 +183,18 @@ async fn a_certificate_that_has_ended_is_renewed_when_it_was_the_nodes_last_one(
     let bed = Bed::with(config).await;
     let (old, lost) = (bed.join("w1").await, bed.join("w2").await);
     let until_ended = async |credentials: &Credentials| {
-        // A certificate counts to the end of its last second.
+        // A certificate is valid until the end of its last second.
         let end = Duration::from_millis(credentials.identity().end().0 + 1_000);
         tokio::time::sleep(end.saturating_sub(SystemTime::now().duration_since(UNIX_EPOCH).unwrap())).await;
     };
     until_ended(&lost).await;
     let ended = Agent::start("w1", "n", bed.channel(&old)).ended().await;
-    assert_eq!(ended.code(), Code::Unauthenticated, "it is good for nothing else: {ended}");
+    assert_eq!(ended.code(), Code::Unauthenticated, "an expired certificate only allows renewal: {ended}");
     let new = bed.renew(&old).await.unwrap();
     let agent = Agent::start("w1", "n", bed.channel(&new));
     bed.until("the new one is known", async || bed.view().node(new.identity().node).unwrap().status.certified == new.identity().end())
         .await;
-    assert_eq!(bed.renew(&old).await.unwrap_err().code(), Code::PermissionDenied, "it may be a copy: the node has a newer one");
+    assert_eq!(bed.renew(&old).await.unwrap_err().code(), Code::PermissionDenied, "the old certificate may be a copy, because the node has a newer one");
     drop(agent);
     until_ended(&new).await;
     assert!(bed.renew(&new).await.is_ok());

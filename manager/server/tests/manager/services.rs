@@ -1,4 +1,4 @@
-//! Services from creation to replacement.
+//! Tests of services, from creation to the replacement of their tasks.
 
 use crate::agent::Agent;
 use crate::testbed::Bed;
@@ -31,7 +31,8 @@ async fn a_node_that_says_too_much_of_itself_is_refused_and_the_others_are_heard
     assert!(loud.told.lock().unwrap().assignments.is_empty());
 }
 
-/// Each change names the version that it was made from, as the command line does, while the update before it goes on.
+/// Each update specifies the version that it is based on, as the CLI does, while the previous
+/// update is still rolling out.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_user_is_never_told_that_the_service_changed_meanwhile_and_of_two_one_is() {
     let bed = Bed::new().await;
@@ -43,7 +44,7 @@ async fn one_user_is_never_told_that_the_service_changed_meanwhile_and_of_two_on
         spec.labels.insert("round".into(), round.to_string());
         spec.task.as_mut().unwrap().force_update += 1;
         let expect = service.meta.unwrap().version;
-        // What the rollout and its tasks write comes between.
+        // Let the rollout and the tasks write to the state in between.
         tokio::time::sleep(std::time::Duration::from_millis(round % 10)).await;
         let request = pb::UpdateServiceRequest { reference: "web".into(), expect, spec: Some(spec), ..Default::default() };
         control.update_service(request).await.unwrap();
@@ -54,7 +55,7 @@ async fn one_user_is_never_told_that_the_service_changed_meanwhile_and_of_two_on
         pb::UpdateServiceRequest { reference: "web".into(), expect, spec, ..Default::default() }
     };
     control.update_service(update(4)).await.unwrap();
-    assert!(control.update_service(update(5)).await.unwrap_err().message().contains("changed meanwhile"));
+    assert!(control.update_service(update(5)).await.unwrap_err().message().contains("modified concurrently"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -68,7 +69,7 @@ async fn a_lost_nodes_tasks_run_elsewhere() {
     bed.until_ready("w2").await;
     lost.kill();
     bed.until_state("w1", pb::NodeState::NodeDisconnected).await;
-    assert_eq!(bed.service("web").await.running, 2, "a broken session alone ends nothing");
+    assert_eq!(bed.service("web").await.running, 2, "a lost connection alone does not stop any tasks");
     bed.until_state("w1", pb::NodeState::NodeDown).await;
     let elsewhere = async || {
         let tasks = bed.tasks("web").await;

@@ -1,4 +1,4 @@
-//! Stacks as people deploy them who know nothing of each other, while managers die.
+//! Tests of stacks under concurrent deploys and manager failures.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ fn stack(names: &[&str], replicas: u64) -> pb::DeployStackRequest {
     pb::DeployStackRequest { name: "shop".into(), services: names.iter().map(service).collect(), ..Default::default() }
 }
 
-/// The secrets that a plan counts on are not written yet. They must not hide what somebody else does meanwhile.
+/// A plan may assume secrets that are not written yet. They must not hide a concurrent change.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_has_seen_a_plan_is_refused_when_somebody_else_came_first() {
     let bed = Bed::new().await;
@@ -32,11 +32,12 @@ async fn who_has_seen_a_plan_is_refused_when_somebody_else_came_first() {
 
     control.deploy_stack(shop(3)).await.unwrap();
     let late = control.deploy_stack(pb::DeployStackRequest { seen: plan.index, ..shop(2) }).await.unwrap_err();
-    assert!(late.message().contains("somebody else has changed stack shop"), "{late}");
+    assert!(late.message().contains("stack shop was changed by another request"), "{late}");
     assert_eq!(bed.service("web").await.wanted, 3);
 }
 
-/// Both have seen the same state and ask at the same moment, again and again: the first time to make the services, then to change them.
+/// Two clients repeatedly deploy at the same time, based on the same state. The first round creates
+/// the services, and later rounds update them.
 #[tokio::test(flavor = "multi_thread")]
 async fn of_two_who_deploy_at_once_one_wins_whole() {
     let bed = Bed::new().await;
@@ -53,14 +54,15 @@ async fn of_two_who_deploy_at_once_one_wins_whole() {
             (Ok(winner), Err(loser)) | (Err(loser), Ok(winner)) => (winner, loser),
             both => panic!("{both:?}"),
         };
-        assert!(loser.message().contains("somebody else has changed stack shop") && loser.message().contains("web"), "{loser}");
+        assert!(loser.message().contains("stack shop was changed by another request") && loser.message().contains("web"), "{loser}");
         for name in names {
             assert_eq!(bed.service(name).await.wanted, winner, "{name} in round {round}");
         }
     }
 }
 
-/// The leader dies at some moment of the request. What another one finds is the old stack or the new one, and the same words finish it.
+/// The leader dies during the request. The next leader has either the old stack or the new one, and
+/// repeating the request completes it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stack_is_whole_or_not_there_when_the_leader_dies() {
     let names: Vec<String> = (0..200).map(|number| format!("s{number}")).collect();
@@ -72,7 +74,7 @@ async fn a_stack_is_whole_or_not_there_when_the_leader_dies() {
     tokio::time::sleep(std::time::Duration::from_millis(30)).await;
     first.kill().await;
     let count = |view: &cluster_state::View| view.services().count();
-    // Its answer says nothing: the client may be gone as well.
+    // Ignore the result, because the client may have failed as well.
     let _ = deploying.await;
     let found = count(&third.view());
     assert!(found == 0 || found == names.len(), "{found} of {} services", names.len());
@@ -84,7 +86,8 @@ async fn a_stack_is_whole_or_not_there_when_the_leader_dies() {
     assert_eq!(again.steps, []);
 }
 
-/// The client writes secrets and configs first, then all services. Who is killed in between has changed nothing that runs.
+/// The client writes secrets and configs first, then all services. If it is killed in between, no
+/// running service is affected.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deploy_that_broke_off_is_finished_by_the_next_one() {
     let bed = Bed::new().await;
@@ -106,7 +109,7 @@ async fn a_deploy_that_broke_off_is_finished_by_the_next_one() {
     assert_eq!((steps.len(), version()), (1, 2));
 }
 
-/// Ports that change hands within one deploy: each service has what it asks for a moment later.
+/// Two services swap their ports in one deploy, and each gets its new port shortly afterward.
 #[tokio::test(flavor = "multi_thread")]
 async fn services_of_a_stack_swap_their_ports() {
     let bed = Bed::new().await;
@@ -127,7 +130,7 @@ async fn services_of_a_stack_swap_their_ports() {
     deploy([8002, 8001]).await;
 }
 
-/// Knows all images, and thinks about one for as long as it may not answer.
+/// Resolves every image, but blocks on images named `slow` until the test releases it.
 struct Slow {
     asked: Semaphore,
     answers: Semaphore,
@@ -144,11 +147,11 @@ impl Tags for Slow {
     }
 
     async fn describe(&self, _: &ImageRef) -> Result<Manifest, String> {
-        Err("nobody asks".to_owned())
+        Err("not used in this test".to_owned())
     }
 
     async fn enter(&self, _: &str, _: &Login) -> Result<Option<String>, String> {
-        Err("nobody asks".to_owned())
+        Err("not used in this test".to_owned())
     }
 }
 
@@ -161,7 +164,7 @@ fn pair(web: &str, db: &str) -> pb::DeployStackRequest {
     pb::DeployStackRequest { name: "shop".into(), services: vec![service("web", web), service("db", db)], ..Default::default() }
 }
 
-/// Each changes another service. What is there afterwards is what one of them wanted.
+/// Each deploy changes a different service. The result must match one of the two requests.
 #[tokio::test(flavor = "multi_thread")]
 async fn two_deploys_at_once_make_no_stack_of_nobodys() {
     let tags = Arc::new(Slow { asked: Semaphore::new(0), answers: Semaphore::new(0) });
@@ -178,5 +181,5 @@ async fn two_deploys_at_once_make_no_stack_of_nobodys() {
     late.await.unwrap();
     let image = async |name| bed.service(name).await.spec.unwrap().task.unwrap().container.unwrap().image;
     let (web, db) = (image("web").await, image("db").await);
-    assert!(web.starts_with("web:slow@") && db.starts_with("db:1@"), "{web} beside {db}");
+    assert!(web.starts_with("web:slow@") && db.starts_with("db:1@"), "got {web} and {db}");
 }

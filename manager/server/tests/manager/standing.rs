@@ -1,4 +1,5 @@
-//! What old certificates are worth: those of managers that were removed or demoted, at every manager, whatever else they show.
+//! Tests that every manager limits or rejects the old certificates of demoted and removed managers,
+//! regardless of the headers sent with them.
 
 use cluster_api::caller::FORWARDED;
 use cluster_api::pb::ca_client::CaClient;
@@ -16,7 +17,8 @@ use crate::testbed::{Bed, PATIENCE};
 
 type Named = InterceptedService<Channel, Box<dyn FnMut(Request<()>) -> Result<Request<()>, Status> + Send>>;
 
-/// A way to a manager with a node's credentials, in the name of somebody else.
+/// Returns a channel that uses a node's credentials and claims to forward requests for another
+/// caller.
 fn naming(bed: &Bed, credentials: &Credentials, named: &str) -> Named {
     let named: tonic::metadata::MetadataValue<_> = named.parse().unwrap();
     let name = move |mut request: Request<()>| {
@@ -46,7 +48,7 @@ async fn vote(bed: &Bed, credentials: &Credentials) -> Code {
     RaftClient::new(bed.channel(credentials)).vote(pb::RaftMessage::default()).await.unwrap_err().code()
 }
 
-/// Waits until another manager has all that the first one has.
+/// Waits until `other` has applied everything that `first` has.
 async fn until_level(first: &Bed, other: &Bed) {
     let index = first.manager.raft().view().index();
     let waiting = async {
@@ -63,13 +65,13 @@ async fn a_demoted_and_a_removed_manager_may_no_more_than_the_state_says() {
     let (copy, other) = (third.credentials.clone(), second.credentials.identity().node);
     for bed in [&first, &second] {
         join_token(bed, &copy).await.unwrap();
-        assert_eq!(vote(bed, &copy).await, Code::FailedPrecondition, "it is heard, and the message is for nobody");
+        assert_eq!(vote(bed, &copy).await, Code::FailedPrecondition, "the caller is authorized, but the message is misaddressed");
     }
     let error = renew(&first, &copy, Some(other)).await.unwrap_err();
-    assert_eq!(error.code, code::DENIED, "nobody gets another's certificate: {error}");
+    assert_eq!(error.code, code::DENIED, "a node cannot get another node's certificate: {error}");
 
     persist(async || first.control.clone().update_node(role("m3", pb::Role::WorkerNode)).await).await;
-    first.until("m3 gave its seat up", async || first.node("m3").await.manager.is_none()).await;
+    first.until("m3 is no longer a raft member", async || first.node("m3").await.manager.is_none()).await;
     until_level(&first, &second).await;
     for bed in [&first, &second] {
         let error = join_token(bed, &copy).await.unwrap_err();
@@ -120,7 +122,7 @@ async fn open_streams_of_a_removed_manager_end() {
     }
 }
 
-/// The state forgets requests, but not who was removed.
+/// Requests are evicted from the deduplication cache, but removed nodes stay recorded.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_node_does_not_come_back_with_its_key_however_much_happened_since() {
     let bed = Bed::new().await;

@@ -1,4 +1,4 @@
-//! What a service's tag is pinned to, and what is said where that is not known.
+//! Tests of pinning a service's image tag, and of the warnings when a tag cannot be resolved.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -10,7 +10,7 @@ use cluster_types::{Blob, ImageRef, Login, Manifest, Platform};
 
 use crate::testbed::{Bed, spec};
 
-/// Responds as the test says, and counts the lookups.
+/// Returns the result that the test sets, and counts the lookups.
 struct Teller(Mutex<Meaning>, AtomicUsize);
 
 #[tonic::async_trait]
@@ -33,7 +33,7 @@ impl Tags for Teller {
     }
 
     async fn enter(&self, _: &str, _: &Login) -> Result<Option<String>, String> {
-        Err("nobody asks".to_owned())
+        Err("not used in this test".to_owned())
     }
 }
 
@@ -51,8 +51,8 @@ fn unknown(here: Option<String>) -> Meaning {
     Meaning::Unknown { failure: LookupFailure::Unreachable, reason: "it is asleep".to_owned(), here }
 }
 
-/// The image of the service after an update that names an image, or changes something else; and the warnings. The cluster's own writes may
-/// come between, as for any client: then it is tried again.
+/// Updates the service's image, or another field if `image` is `None`, and returns the resulting
+/// image and the warnings. Retries on a conflict with the cluster's own writes, as any client does.
 async fn update(bed: &Bed, image: Option<&str>, resolve: pb::Resolve) -> (String, Vec<String>) {
     loop {
         match try_update(bed, image, resolve).await {
@@ -96,25 +96,26 @@ async fn a_tag_is_pinned_when_it_is_named_and_then_only() {
     assert_eq!(image_of(create("free", pb::Resolve::Never).await.service), "busybox");
 
     teller.say(Meaning::Content(digest('2')));
-    assert_eq!(update(&bed, None, pb::Resolve::Changed).await, (first, vec![]), "another change keeps the content");
+    assert_eq!(update(&bed, None, pb::Resolve::Changed).await, (first, vec![]), "an unrelated change keeps the digest");
     let second = format!("busybox:latest@{}", digest('2'));
     assert_eq!(update(&bed, Some("busybox"), pb::Resolve::Always).await, (second.clone(), vec![]));
 
     teller.say(unknown(Some(digest('3'))));
     let (image, warnings) = update(&bed, Some("busybox"), pb::Resolve::Always).await;
-    assert_eq!(image, second, "nobody knows better than the service itself");
-    assert!(warnings[0].contains("it is asleep") && warnings[0].contains("keeps the content"), "{warnings:?}");
+    assert_eq!(image, second, "the service's current digest takes precedence");
+    assert!(warnings[0].contains("it is asleep") && warnings[0].contains("keeps its current image"), "{warnings:?}");
     let (image, warnings) = update(&bed, Some("busybox:2"), pb::Resolve::Always).await;
     assert_eq!(image, format!("busybox:2@{}", digest('3')));
     assert!(warnings[0].contains("the leader's host"), "{warnings:?}");
     teller.say(unknown(None));
     let (image, warnings) = update(&bed, Some("busybox:3"), pb::Resolve::Always).await;
     assert_eq!((image.as_str(), warnings.len()), ("busybox:3", 1));
-    assert!(warnings[0].contains("may differ"), "{warnings:?}");
+    assert!(warnings[0].contains("may run different images"), "{warnings:?}");
     assert_eq!(update(&bed, None, pb::Resolve::Changed).await, ("busybox:3".to_owned(), vec![]), "no other change looks it up");
 }
 
-/// A worker that was taken over registers what a service runs from outside before the managers do, and says that it needs something else.
+/// A compromised worker publishes a false manifest for a service's external image before the
+/// managers mirror it.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_image_from_outside_needs_what_its_registry_says() {
     let teller = Arc::new(Teller(Mutex::new(Meaning::Content(digest('1'))), AtomicUsize::new(0)));
@@ -139,7 +140,7 @@ async fn an_image_from_outside_needs_what_its_registry_says() {
     };
     teller.say(unknown(None));
     let adopted = images.adopt_image(asked.clone()).await.unwrap().into_inner();
-    assert_eq!(needs(adopted.manifest), [1, 99], "better than nothing");
+    assert_eq!(needs(adopted.manifest), [1, 99], "the node's manifest is the fallback");
     teller.say(Meaning::Content(digest('1')));
     let adopted = images.adopt_image(asked).await.unwrap().into_inner();
     assert_eq!(needs(adopted.manifest), [10]);
@@ -151,7 +152,7 @@ async fn bed_with(meaning: Meaning) -> (Arc<Teller>, Bed) {
     (teller.clone(), Bed::with(ManagerConfig { tags: Some(teller), ..ManagerConfig::default() }).await)
 }
 
-/// Deploys three services of one image, none with a task.
+/// Deploys three services that use one image and have no replicas.
 async fn deploy(bed: &Bed, image: &str, resolve: Option<pb::Resolve>, plan_only: bool) -> Result<pb::DeployStackResponse, tonic::Status> {
     let service = |name| {
         let mut spec = spec(name, 0);
@@ -188,7 +189,7 @@ async fn a_refusal_fails_a_deploy_and_an_unreachable_registry_does_not() {
     for failure in [LookupFailure::Unreachable, LookupFailure::NotFound] {
         teller.say(failing(failure));
         let done = deploy(&bed, "app:1", None, false).await.unwrap();
-        assert!(done.steps.is_empty() && done.warnings.len() == 1 && done.warnings[0].contains("keeps the content"), "{done:?}");
+        assert!(done.steps.is_empty() && done.warnings.len() == 1 && done.warnings[0].contains("keeps its current image"), "{done:?}");
     }
     deploy(&bed, "app:2", None, false).await.expect_err("nothing has this tag");
     deploy(&bed, "app:2", Some(pb::Resolve::Never), false).await.unwrap();

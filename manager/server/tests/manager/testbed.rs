@@ -1,4 +1,4 @@
-//! One manager in a temporary directory, with its port of mutual TLS and its unix socket.
+//! A test manager in a temporary directory, with its mutual TLS port and its Unix socket.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -28,7 +28,7 @@ use tonic::service::Routes;
 use tonic::transport::{Channel, Endpoint, Server};
 use tower::{Layer as _, ServiceExt as _};
 
-/// How long a test waits for what must come.
+/// The timeout for something that must happen.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 pub(crate) struct Bed {
@@ -61,13 +61,13 @@ fn raft_config(dir: &Path, raft_id: u64, address: SocketAddr, credentials: &Cred
 }
 
 impl Bed {
-    /// A new cluster of one manager, which leads.
+    /// Creates a cluster with one manager, which is the leader.
     pub(crate) async fn new() -> Self {
         Self::with(ManagerConfig::default()).await
     }
 
     pub(crate) async fn with(config: ManagerConfig) -> Self {
-        // Shown when a test fails; `RUST_LOG` chooses what.
+        // Logs are shown when a test fails, and `RUST_LOG` selects them.
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         drop(tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init());
         let dir = tempfile::tempdir().unwrap();
@@ -83,7 +83,8 @@ impl Bed {
         Self::serve(dir, address, open(listener, &credentials), config, raft, credentials)
     }
 
-    /// Another manager of this cluster: it joins, opens its port, asks for its seat, and starts.
+    /// Adds a manager to this cluster: it joins, opens its port, requests Raft membership and
+    /// starts.
     pub(crate) async fn join_manager(&self, hostname: &str) -> Self {
         let credentials = self.join_with(&self.token(Role::Manager).await, hostname).await.unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -110,9 +111,9 @@ impl Bed {
         Self { manager, address, credentials, control, gate, serving: vec![port, socket], _dir: dir }
     }
 
-    /// The manager's process dies: its port and its Raft are gone.
+    /// Simulates the death of the manager's process by closing its port and stopping Raft.
     pub(crate) async fn kill(self) {
-        // Connections that are open outlive the port's task.
+        // Remove the services too, because open connections outlive the listener task.
         *self.gate.0.lock().unwrap() = None;
         self.serving.iter().for_each(JoinHandle::abort);
         self.manager.raft().shutdown().await;
@@ -123,7 +124,7 @@ impl Bed {
         self.control.clone().get_join_token(request).await.unwrap().into_inner().token.parse().unwrap()
     }
 
-    /// Lets a node in as a worker.
+    /// Joins a node as a worker.
     pub(crate) async fn join(&self, hostname: &str) -> Credentials {
         self.join_with(&self.token(Role::Worker).await, hostname).await.unwrap()
     }
@@ -141,7 +142,7 @@ impl Bed {
         Ok(Credentials::from_pem(&issued.certificate_pem, &key, &issued.root_pem).unwrap())
     }
 
-    /// Another certificate for a node that has one.
+    /// Renews a node's certificate.
     pub(crate) async fn renew(&self, credentials: &Credentials) -> Result<Credentials, Status> {
         let (key, csr_pem) = cluster_manager::ca::key_and_request().unwrap();
         let issued = CaClient::new(self.channel(credentials)).renew(pb::RenewRequest { csr_pem }).await?.into_inner();
@@ -152,7 +153,7 @@ impl Bed {
         self.manager.raft().view()
     }
 
-    /// Writes so many requests that the state remembers none of before.
+    /// Writes enough requests to evict all earlier ones from the deduplication cache.
     pub(crate) async fn forget_requests(&self) {
         let write = |number| {
             let request = RequestId::from_bits(0xF0F0 << 64 | number);
@@ -187,18 +188,18 @@ impl Bed {
         self.control.clone().list_tasks(request).await.unwrap().into_inner().tasks
     }
 
-    /// Waits, woken by the watch, until `holds`.
+    /// Waits until `holds` returns true, checking whenever the state changes.
     pub(crate) async fn until<F: AsyncFnMut() -> bool>(&self, what: &str, mut holds: F) {
         let waiting = async {
             let mut changes = self.control.clone().watch(pb::WatchRequest::default()).await.unwrap().into_inner();
             while !holds().await {
-                // What an agent was told makes no change of the state: look again in any case.
+                // Messages to an agent do not change the state, so also poll.
                 if let Ok(message) = tokio::time::timeout(Duration::from_millis(50), changes.message()).await {
                     message.unwrap().unwrap();
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, waiting).await.unwrap_or_else(|_| panic!("waited in vain until {what}"));
+        tokio::time::timeout(PATIENCE, waiting).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
     }
 
     pub(crate) async fn until_state(&self, node: &str, state: pb::NodeState) {
@@ -232,7 +233,8 @@ pub(crate) fn spec(name: &str, replicas: u64) -> pb::ServiceSpec {
     (&spec).into()
 }
 
-/// A port whose services come later: it must be open before a manager asks for its seat.
+/// The services of a port, which are installed later. The port must be open before a manager
+/// requests Raft membership.
 #[derive(Clone, Default)]
 struct Gate(Arc<Mutex<Option<(Routes, GuardLayer)>>>);
 
@@ -269,7 +271,7 @@ where
     }
 }
 
-/// Serves the manager's unix socket and connects to it.
+/// Serves the manager's Unix socket and connects to it.
 fn socket(path: &Path, manager: &Manager) -> (ControlClient<Channel>, JoinHandle<()>) {
     let listener = UnixListenerStream::new(UnixListener::bind(path).unwrap());
     let connections = listener.map(|stream| stream.map(SocketConnection));

@@ -1,4 +1,5 @@
-//! What nodes and tasks use: asked of the nodes that are concerned, and passed on as far as they may say it.
+//! Tests of usage queries: only the affected nodes are queried, and each may only report its own
+//! tasks.
 
 use cluster_api::pb;
 use cluster_api::pb::agent_message::Item as Up;
@@ -60,8 +61,8 @@ async fn a_node_speaks_for_its_own_tasks_and_who_is_silent_is_named() {
     agent.say(Up::Usage(pb::NodeUsage { question: question.question, disk_size: 5, ..Default::default() })).await;
     let answers = asked.await.unwrap();
     let told: Vec<_> = answers.iter().map(|answer| (answer.node_hostname.as_str(), answer.silent.as_str(), answer.disk_size)).collect();
-    // The manager of the test runs no agent.
-    assert_eq!(told, [("m1", "is not connected", 0), ("w1", "", 5), ("w2", "did not answer within 2 s", 0)]);
+    // The test's manager runs no agent.
+    assert_eq!(told, [("m1", "is not connected", 0), ("w1", "", 5), ("w2", "did not respond within 2 s", 0)]);
     assert_eq!(silent.told.lock().unwrap().usage_wanted.len(), 1);
     let refused = bed.control.clone().usage(pb::UsageRequest { references: vec!["wbe".into()], ..Default::default() }).await;
     assert_eq!(refused.unwrap_err().code(), Code::NotFound);

@@ -1,4 +1,5 @@
-//! Network views: each node gets its own, before the assignments that need it; and a task is told to stop when no node leads to it.
+//! Tests of network views. Each node gets its own view before the assignments that need it, and a
+//! task is only told to stop once no node routes to it.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -12,7 +13,7 @@ use cluster_types::{Timestamp, ViewItem, ViewKey};
 use crate::agent::{Agent, EARLIER};
 use crate::testbed::{Bed, spec};
 
-/// A bed with two workers and their agents. The second is of an earlier version.
+/// Starts two workers and their agents. The second agent behaves like an earlier version.
 async fn two(bed: &Bed) -> [Agent; 2] {
     let (first, second) = (bed.join("w1").await, bed.join("w2").await);
     let agents = [Agent::start("w1", "n", bed.channel(&first)), Agent::start("w2", EARLIER, bed.channel(&second))];
@@ -36,7 +37,7 @@ async fn scale(bed: &Bed, spec: pb::ServiceSpec) {
     bed.control.clone().update_service(request).await.unwrap();
 }
 
-/// The addresses of the tasks that should run.
+/// Returns the addresses of the tasks that should be running.
 async fn addresses(bed: &Bed, service: &str) -> BTreeSet<Ipv4Addr> {
     let tasks = bed.tasks(service).await.into_iter().filter(|task| task.desired() == pb::DesiredState::DesiredRunning);
     tasks.flat_map(|task| task.addresses).map(|has| has.address.parse().unwrap()).collect()
@@ -46,7 +47,7 @@ fn endpoints(agent: &Agent, service: &str) -> BTreeSet<Ipv4Addr> {
     agent.told.lock().unwrap().endpoints(service).into_iter().collect()
 }
 
-/// How many tasks an agent was told to stop.
+/// Returns the number of tasks that an agent was told to stop.
 fn told_to_stop(agent: &Agent) -> usize {
     agent.told.lock().unwrap().stopped.len()
 }
@@ -90,7 +91,7 @@ async fn a_node_is_not_shown_what_does_not_concern_it() {
     assert!(seen.views > 0 && !seen.view.keys().any(|key| matches!(key, ViewKey::Service(_) | ViewKey::Network(_))), "{:?}", seen.view);
 }
 
-/// Time stands still: no grace ends.
+/// A clock that stands still, so that no grace period expires.
 struct Still(SystemClock);
 
 impl Clock for Still {
@@ -105,8 +106,8 @@ impl Clock for Still {
     }
 }
 
-/// A service with a task on each of two nodes, one of which does not acknowledge views; then one of the two tasks is no longer wanted, and
-/// both nodes are shown that.
+/// Runs a service on two nodes, one of which does not acknowledge views. Then scales it down to one
+/// task and waits until both nodes have received the new view.
 async fn draining(bed: &Bed) -> [Agent; 2] {
     let agents = two(bed).await;
     create(bed, published("web", 2)).await;
@@ -123,7 +124,7 @@ async fn draining(bed: &Bed) -> [Agent; 2] {
 async fn a_task_is_told_to_stop_when_every_node_has_applied_that_it_goes() {
     let bed = Bed::with(ManagerConfig { clock: Arc::new(Still(SystemClock::default())), ..ManagerConfig::default() }).await;
     let agents = draining(&bed).await;
-    // Long enough for a manager that would not wait.
+    // Wait long enough for a manager that did not wait for acknowledgments to stop the task.
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert_eq!(agents.iter().map(told_to_stop).sum::<usize>(), 0, "told before all nodes have applied it");
     agents[1].speak().await;

@@ -1,4 +1,5 @@
-//! Volumes whose data is asked for twice: who removes one and who moves it never meet in the middle, nor do two who move it.
+//! Tests of concurrent volume operations: a move must not interleave with a removal or with another
+//! move.
 
 use cluster_api::Credentials;
 use cluster_api::pb;
@@ -16,7 +17,8 @@ use crate::relay::{come, summoned};
 use crate::testbed::{Bed, PATIENCE};
 use crate::usage::wanted;
 
-/// Its node has begun to delete the data and says nothing more: a copy that is made now would lack some of it.
+/// The node has started deleting the data but has not finished, so a copy made now would be
+/// incomplete.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_volume_does_not_leave_while_it_is_being_removed() {
     let bed = Bed::new().await;
@@ -40,13 +42,13 @@ async fn a_volume_does_not_leave_while_it_is_being_removed() {
         agent.say(Up::Usage(pb::NodeUsage { question, disk_size: 1 << 30, ..Default::default() })).await;
     }
     let refused = moving.message().await.unwrap_err();
-    assert_eq!(refused.message(), "a volume is being removed at this moment");
+    assert_eq!(refused.message(), "a volume is currently being removed");
     assert!(!removal.is_finished());
 }
 
 type Heard = Streaming<pb::MoveVolumesResponse>;
 
-/// Hosts with the volume `db` on the first, as many as there are names.
+/// Starts one host per name, with the volume `db` on the first.
 async fn hosts<const N: usize>(bed: &Bed, names: [&str; N]) -> Vec<(Credentials, Agent)> {
     let mut hosts = Vec::new();
     for name in names {
@@ -65,7 +67,7 @@ async fn move_to(bed: &Bed, node: &str) -> Heard {
     bed.control.clone().move_volumes(request).await.unwrap().into_inner()
 }
 
-/// A host says how much room it has, and which volumes.
+/// Responds to a usage query with the host's disk size and volumes.
 async fn says(agent: &Agent, volumes: &[&str]) {
     let wanted = wanted(agent).await;
     assert_eq!(wanted.volumes, ["db"]);
@@ -73,7 +75,7 @@ async fn says(agent: &Agent, volumes: &[&str]) {
     agent.say(Up::Usage(pb::NodeUsage { question: wanted.question, disk_size: 1 << 30, volumes, ..Default::default() })).await;
 }
 
-/// The newest errand of a host that is for this.
+/// Returns the id of a host's newest connect-back request that matches `is_it`.
 async fn errand(agent: &Agent, is_it: fn(&What) -> bool) -> String {
     let found = async {
         loop {
@@ -86,7 +88,7 @@ async fn errand(agent: &Agent, is_it: fn(&What) -> bool) -> String {
     tokio::time::timeout(PATIENCE, found).await.unwrap()
 }
 
-/// A host comes for such an errand, and says later what became of it.
+/// Connects back for a matching request. The caller sends the result later.
 async fn comes(
     bed: &Bed,
     (own, agent): &(Credentials, Agent),
@@ -99,7 +101,8 @@ async fn comes(
     (says, heard)
 }
 
-/// A move that came to nothing has its node delete what it left there: that must not be something else.
+/// A failed move makes the target node delete what the move left there, which must not include
+/// unrelated data.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_volume_does_not_move_to_where_there_is_data_that_nobody_knows() {
     let bed = Bed::new().await;
@@ -108,11 +111,12 @@ async fn a_volume_does_not_move_to_where_there_is_data_that_nobody_knows() {
     says(&hosts[0].1, &["db"]).await;
     says(&hosts[1].1, &["db"]).await;
     let refused = moving.message().await.unwrap_err();
-    assert_eq!(refused.message(), "w2 has data of an earlier volume db");
+    assert_eq!(refused.message(), "w2 still has data from an earlier volume named db");
     assert!(hosts[1].1.told.lock().unwrap().summons.is_empty(), "it is left alone");
 }
 
-/// The second move waits for its node, which still has to delete something. Meanwhile the first one ends, and leaves an old copy behind.
+/// The second move waits for its target to delete a stale copy. Meanwhile the first move finishes
+/// and leaves a stale copy of its own.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_volume_that_has_moved_meanwhile_is_copied_from_where_it_is() {
     let bed = Bed::new().await;
@@ -130,7 +134,8 @@ async fn a_volume_that_has_moved_meanwhile_is_copied_from_where_it_is() {
     says(&first.1, &["db"]).await;
     says(&second.1, &[]).await;
     let (done, mut heard) = comes(&bed, second, takes).await;
-    // The move that was given up may have called this host too, and waits no more.
+    // The abandoned move may also have sent this host a request, which no longer has a waiting
+    // client.
     let _gives = loop {
         let gives = errand(&first.1, |what| matches!(what, What::ExportVolume(_))).await;
         if let Ok(heard) = come(&bed, &first.0, &gives, &[Said::Output(b"all".as_slice().into()), Said::Exited(0)]).await {

@@ -1,4 +1,5 @@
-//! What a certificate says whatever its request asks for, and which requests are refused.
+//! Tests that a certificate's content does not depend on its signing request, and that invalid
+//! requests are rejected.
 
 use cluster_types::{ClusterId, Timestamp, Version};
 use rcgen::{BasicConstraints, CustomExtension};
@@ -20,7 +21,7 @@ fn root() -> CaRoot {
     make_root(ClusterId::from_bits(1), NOW).unwrap()
 }
 
-/// Checks what holds for every certificate, whatever the request said.
+/// Checks the properties that every certificate must have, regardless of its request.
 fn check(issued: &str, root: &CaRoot, role: Role) {
     let (pem, _) = Pem::read(std::io::Cursor::new(issued)).unwrap();
     let (_, leaf) = X509Certificate::from_der(&pem.contents).unwrap();
@@ -76,7 +77,8 @@ fn a_request_that_does_not_prove_its_key_is_refused() {
     for position in 0..pem.contents.len() {
         let mut changed = pem.contents.clone();
         changed[position] ^= 1;
-        // Some bytes mean nothing (padding of the signature's own header); none of them may change the key.
+        // Some bytes are insignificant (padding in the signature's header), but no change may yield
+        // a different key.
         if let Ok(taken) = key_of(&changed) {
             assert_eq!(taken.der_bytes(), key.der_bytes(), "byte {position}");
         }

@@ -1,5 +1,5 @@
-//! Takes an image of a registry outside in that a service runs: the nodes fetch it from each other then, and it is still there when its registry is
-//! not.
+//! Mirrors an image that a service uses from an external registry. The nodes can then fetch it from
+//! each other, and it stays available when that registry is down.
 
 use cluster_api::{ApiError, FieldError, pb};
 use cluster_decide::images::{self, Publication, Wanted, Word};
@@ -10,7 +10,8 @@ use crate::control::by::By;
 use crate::core::Core;
 use crate::request::Key;
 
-/// The manifest as the cluster knows it from now on. Nothing when it has no business with it.
+/// Records an external image's manifest and returns the stored manifest. Returns `None` if the
+/// image is unknown and is not eligible for mirroring.
 pub(super) async fn adopt(core: &Core, key: Key, by: &By, request: pb::AdoptImageRequest) -> Result<Option<pb::Named>, ApiError> {
     let pb::AdoptImageRequest { registry, repository, digest } = request;
     let named = format!("{registry}/{repository}@{digest}").parse::<ImageRef>();
@@ -27,7 +28,7 @@ pub(super) async fn adopt(core: &Core, key: Key, by: &By, request: pb::AdoptImag
         return Ok(known.map(Into::into));
     }
     let Some(registries) = &core.tags else { return Ok(known.map(Into::into)) };
-    // A node's own word about it counts only where the registry says nothing.
+    // Fall back to the manifest that a node published only if the registry cannot provide one.
     let manifest = match (registries.describe(&image).await, known) {
         (Ok(manifest), _) => manifest,
         (Err(_), Some(known)) => return Ok(Some(known.into())),
@@ -36,7 +37,7 @@ pub(super) async fn adopt(core: &Core, key: Key, by: &By, request: pb::AdoptImag
     let manifest = Manifest { origin: Some(format!("{}/{}", image.registry, image.repository)), ..manifest };
     let asked = Publication { repository: repository.clone(), tags: Vec::new(), digest, manifest };
     let author = by.author(String::new())?;
-    // Its digest was checked here, so it is as good as a user's word.
+    // The digest was verified here, so the manifest is as trusted as one pushed by a user.
     change(core, key, |view| images::publish(view, &asked, Word::User, &author, || key.made())).await?;
     let view = core.read_current().await?;
     Ok(images::find(&view, &repository, &wanted).map(Into::into))

@@ -1,4 +1,5 @@
-//! Who the cluster is to registries outside. A password is tried before it is kept, and told to managers alone.
+//! The cluster's credentials for external registries. Credentials are verified before they are
+//! stored, and only managers can read the password.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +15,8 @@ use crate::control::named::sound;
 use crate::core::Core;
 use crate::request::Key;
 
-/// Tries a login and stores it, replacing the registry's previous one. Returns the token server that was accepted with it.
+/// Verifies and stores credentials, replacing any earlier ones for the registry. Returns the token
+/// server that was accepted with them.
 pub(super) async fn set(core: &Core, key: Key, by: &By, request: pb::SetLoginRequest) -> Result<Option<String>, ApiError> {
     let pb::SetLoginRequest { registry, user, password, helper, .. } = request;
     let helper = Some(helper).filter(|helper| !helper.is_empty());
@@ -43,10 +45,11 @@ pub(super) async fn set(core: &Core, key: Key, by: &By, request: pb::SetLoginReq
 }
 
 fn refused(registry: &str, reason: &str) -> ApiError {
-    ApiError::new(Kind::Precondition, code::IMAGE, format!("not logged in to {registry}: {reason}"))
+    ApiError::new(Kind::Precondition, code::IMAGE, format!("failed to log in to {registry}: {reason}"))
 }
 
-/// The login with its password; empty when there is none.
+/// Returns the credentials for a registry, including the password. The response is empty if there
+/// are none.
 pub(super) fn find(view: &View, registry: &str) -> pb::FindLoginResponse {
     let named = view.named_by_name(NamedKind::Login, registry);
     let login = named.and_then(|named| named.content.login());

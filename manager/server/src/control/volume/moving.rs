@@ -1,8 +1,12 @@
-//! Brings volumes to another node: their tasks end, the data goes from node to node through the leader, then the volumes are there and their tasks
-//! follow. It lasts as long as somebody waits for it (docs/decisions/0026-a-volume-moves-whole-or-not-at-all.md).
+//! Moves volumes to another node. Their tasks are stopped, the data is streamed between the nodes
+//! through the leader, and then the volumes are reassigned and their tasks follow. A move only
+//! continues while its client is waiting for it
+//! (docs/decisions/0026-a-volume-moves-whole-or-not-at-all.md).
 //!
-//! The state only says that a volume moves, and under which name. A move of which the leader knows nobody who waits, because he went or another
-//! manager led, is taken back by [`tidy`]; so whoever is killed when, the tasks come back. Old copies are deleted there too.
+//! The state records only that a volume is moving, with the id and target of the move. If the
+//! leader has no client for a move, because the client disconnected or the leader changed,
+//! [`cleanup`] rolls the move back. The tasks therefore restart no matter which process is killed,
+//! or when. [`cleanup`] also deletes stale copies.
 
 mod tidy;
 
@@ -31,25 +35,26 @@ use crate::usage;
 
 pub(crate) use tidy::tidy;
 
-/// How often it is looked whether all is still as it was thought to be.
+/// The interval for polling the state during a move.
 const LOOK: Duration = Duration::from_millis(200);
-/// How long a node may take to delete what an earlier move left there.
+/// How long the target node may take to delete a stale copy from an earlier move.
 const CLEARING: Duration = Duration::from_secs(20);
-/// Bytes between two words about how far it is.
+/// The number of bytes copied between progress messages.
 const STEP: u64 = 8 << 20;
-/// Words that wait for a slow caller.
+/// The number of progress messages buffered for a slow client.
 const WORDS: usize = 4;
 
-/// What a caller hears.
+/// The stream of progress messages for the client.
 pub(crate) type Heard = BoxStream<'static, Result<pb::MoveVolumesResponse, Status>>;
 
-/// What the leader knows of moves.
+/// The moves in progress on the leader.
 #[derive(Default)]
 pub(crate) struct Moves {
-    /// Those that somebody waits for, by name.
+    /// The ids of the moves that a client is waiting for.
     awaited: Mutex<BTreeSet<RequestId>>,
-    /// Held by each removal of a volume, and alone by the beginning of a move: the data of a removed volume goes before the state says so, and a copy
-    /// that is made meanwhile would lack some of it.
+    /// Held for reading by each volume removal, and for writing by the start of a move. A removal
+    /// deletes the data before it updates the state, so a copy made at that time would be
+    /// incomplete.
     pub(super) removals: RwLock<()>,
 }
 
@@ -59,7 +64,7 @@ impl Moves {
     }
 }
 
-/// A move that is waited for, until this is dropped.
+/// Marks a move as having a waiting client until it is dropped.
 struct Awaited {
     moves: Arc<Moves>,
     id: RequestId,
@@ -79,7 +84,7 @@ impl Drop for Awaited {
     }
 }
 
-/// Looks at what is in the way, and begins.
+/// Checks that the move is possible, and starts it.
 pub(crate) async fn open(control: &ControlService, request: pb::MoveVolumesRequest) -> Result<Heard, Status> {
     let core = &control.core;
     let term = core.term().ok_or_else(|| core.not_leading())?;
@@ -91,7 +96,7 @@ pub(crate) async fn open(control: &ControlService, request: pb::MoveVolumesReque
     }
     let (volumes, to) = (volumes.into_values().collect::<Vec<_>>(), Arc::clone(reference::node(&view, &request.node)?));
     if volumes.is_empty() {
-        return Err(ApiError::precondition("no volume is named").into());
+        return Err(ApiError::precondition("no volume was specified").into());
     }
     if let Some(found) = obstacle(&view, core.clock.now(), &volumes, &to) {
         return Err(ApiError::precondition(found.why).hint(found.fix).into());
@@ -101,27 +106,27 @@ pub(crate) async fn open(control: &ControlService, request: pb::MoveVolumesReque
     Ok(ReceiverStream::new(told).boxed())
 }
 
-/// Does it, or leaves all as it was.
+/// Runs a move to completion, or rolls it back.
 async fn run(job: Move, term: Term) {
     let awaited = Awaited::begin(&job.control.moves);
     let outcome = tokio::select! {
         outcome = job.carry_out(awaited.id) => outcome,
-        () = job.tell.closed() => Err(ApiError::unavailable("nobody waits for it any more")),
-        () = term.ended.cancelled() => Err(ApiError::unavailable("another manager leads now")),
+        () = job.tell.closed() => Err(ApiError::unavailable("the client disconnected")),
+        () = term.ended.cancelled() => Err(ApiError::unavailable("the leader changed")),
     };
     let outcome = if let Err(error) = outcome { job.take_back(awaited.id, error).await } else { outcome };
     let last = outcome.map(|()| pb::MoveVolumesResponse { is_done: true, ..Default::default() }).map_err(Status::from);
-    // Who is gone does not hear it.
+    // The client may have disconnected.
     let _ = job.tell.send(last).await;
 }
 
-/// What moves where, and who waits for it.
+/// A move of volumes to a node, and the channel to its client.
 struct Move {
     control: ControlService,
     volumes: Vec<Arc<Named>>,
     to: Arc<Node>,
     tell: mpsc::Sender<Result<pb::MoveVolumesResponse, Status>>,
-    /// Whether there may be something to take back.
+    /// Whether the move was recorded in the state, and so may need a rollback.
     began: AtomicBool,
 }
 
@@ -138,20 +143,21 @@ impl Move {
         self.step(VolumeStep::Arrive(id)).await
     }
 
-    /// From here on nobody gets the volumes, and nobody removes them.
+    /// Marks the volumes as moving, which prevents new tasks from using them and prevents their
+    /// removal.
     async fn leave(&self, id: RequestId) -> Result<(), ApiError> {
-        let busy = |_| ApiError::unavailable("a volume is being removed at this moment").hint("try again");
+        let busy = |_| ApiError::unavailable("a volume is currently being removed").hint("try again");
         let _alone = self.control.moves.removals.try_write().map_err(busy)?;
         self.step(VolumeStep::Leave(VolumeMove { id, to: self.to.id })).await
     }
 
-    /// Each volume takes the step, or none does.
+    /// Applies a step to all volumes atomically.
     async fn step(&self, step: VolumeStep) -> Result<(), ApiError> {
         let changes = self.volumes.iter().map(|named| Change::Named(named.id, NamedStep::Move(step.clone()))).collect();
         self.control.core.propose(Key::random(), changes).await.map(drop)
     }
 
-    /// Waits until the other node has deleted what an earlier move left there.
+    /// Waits until the target node has deleted the stale copies from earlier moves.
     async fn cleared(&self) -> Result<(), ApiError> {
         let (until, host) = (Instant::now() + CLEARING, &self.to.description.hostname);
         let remains = |named: &Arc<Named>| {
@@ -160,16 +166,17 @@ impl Move {
         };
         while let Some(named) = self.volumes.iter().find(|named| remains(named)) {
             if Instant::now() > until {
-                let why = format!("{host} has not deleted the old copy of volume {} that it still has", named.name);
-                return Err(ApiError::unavailable(why).hint(format!("see how it is: cluster node inspect {host}")));
+                let why = format!("{host} has not yet deleted its stale copy of volume {}", named.name);
+                return Err(ApiError::unavailable(why).hint(format!("check the node: cluster node inspect {host}")));
             }
             tokio::time::sleep(LOOK).await;
         }
         Ok(())
     }
 
-    /// How much there is, if the other node has room for it, and nothing in the place of it: what a move that comes to nothing leaves there is deleted, and
-    /// nobody could tell the two apart then.
+    /// Returns the total size of the volumes. Fails if the target node lacks the space or already
+    /// has data under one of the names. A failed move deletes what it left on the target, and could
+    /// not distinguish that from existing data.
     async fn measure(&self) -> Result<u64, ApiError> {
         let names = self.volumes.iter().map(|named| named.name.clone()).collect();
         let mut wanted = BTreeMap::from([(self.to.id, pb::UsageWanted { volumes: names, ..Default::default() })]);
@@ -198,17 +205,18 @@ impl Move {
             return Ok(size);
         }
         let (size, free, host) = (print_bytes(size), print_bytes(free), &self.to.description.hostname);
-        Err(ApiError::precondition(format!("{host} has no room for it: the data takes {size}, and {free} are free there")))
+        Err(ApiError::precondition(format!("not enough disk space on {host}: the data needs {size}, but only {free} is free")))
     }
 
-    /// What the managers know nothing of is neither replaced nor deleted.
+    /// Returns the error for existing data on the target. Data that the managers do not track is
+    /// never replaced or deleted.
     fn taken(&self, name: &str) -> ApiError {
         let host = &self.to.description.hostname;
-        ApiError::precondition(format!("{host} has data of an earlier volume {name}"))
-            .hint(format!("if it may go, delete the folder volumes/{name} in the data directory of {host}"))
+        ApiError::precondition(format!("{host} still has data from an earlier volume named {name}"))
+            .hint(format!("if that data is not needed, delete volumes/{name} in the data directory of {host}"))
     }
 
-    /// Waits for the end of the tasks, then brings the data over, one volume after the other.
+    /// Waits for the tasks to stop, then copies the volumes one at a time.
     async fn copy(&self, size: u64) -> Result<(), ApiError> {
         self.stopped(size).await;
         let mut copied = 0;
@@ -230,13 +238,13 @@ impl Move {
         }
     }
 
-    /// One volume, after so many bytes of others. How many it is then.
+    /// Copies one volume. Takes the number of bytes copied so far and returns the new total.
     async fn bring(&self, named: &Named, mut copied: u64, size: u64) -> Result<u64, ApiError> {
         let (name, now) = (named.name.clone(), format!("copying {}", named.name));
         self.say(&now, copied, size).await;
         let view = self.control.core.raft.view();
         let from = self.homes().get(&named.id).and_then(|node| view.node(*node));
-        let from = from.ok_or_else(|| ApiError::precondition(format!("the node with volume {name} is gone")))?;
+        let from = from.ok_or_else(|| ApiError::precondition(format!("the node that had volume {name} no longer exists")))?;
         let call = async |node: &Node, what| {
             let host = &node.description.hostname;
             let called = summon::call(&self.control, node, what).await;
@@ -249,7 +257,7 @@ impl Move {
             copied += bytes;
             if copied - told >= STEP {
                 told = copied;
-                // A slow caller misses some.
+                // Drop progress messages if the client is slow.
                 let _ = self.tell.try_send(Ok(progress(&now, copied, size)));
             }
         };
@@ -261,7 +269,7 @@ impl Move {
         let _ = self.tell.send(Ok(progress(now, copied, size))).await;
     }
 
-    /// Ends when one of the nodes is called down: its connections may hang for longer.
+    /// Waits until one of the nodes is marked down. Its connections may hang for longer than that.
     async fn lost(&self) -> ApiError {
         let nodes: BTreeSet<NodeId> = self.homes().into_values().chain([self.to.id]).collect();
         loop {
@@ -275,16 +283,17 @@ impl Move {
         }
     }
 
-    /// Where the volumes are now. Another move may have ended between the first look at them and the beginning of this one, and what that left behind is
-    /// still there.
+    /// Returns the current node of each volume. Another move may have finished after the request
+    /// was checked, and the old node would then still have a stale copy.
     fn homes(&self) -> BTreeMap<NamedId, NodeId> {
         let view = self.control.core.raft.view();
         self.volumes.iter().filter_map(|named| Some((named.id, home(view.named(named.id)?)?))).collect()
     }
 
-    /// All is to be as it was, and whoever asked hears that with the reason; unless it had been done already.
+    /// Rolls the move back and returns `error` with context. Succeeds if the move had in fact
+    /// completed.
     async fn take_back(&self, id: RequestId, error: ApiError) -> Result<(), ApiError> {
-        // What is not taken back now is by `tidy`, as soon as that can be.
+        // If this proposal fails, `cleanup` rolls the move back as soon as it can.
         let taken = self.step(VolumeStep::Stay(id)).await;
         let homes = self.homes();
         if self.volumes.iter().all(|named| homes.get(&named.id) == Some(&self.to.id)) {
@@ -294,9 +303,9 @@ impl Move {
             return Err(error);
         }
         let names: Vec<&str> = self.volumes.iter().map(|named| named.name.as_str()).collect();
-        tracing::warn!(volumes = ?names, error = %error.message, "a move of volumes was taken back");
-        let when = if taken.is_ok() { "" } else { " as soon as the managers can write" };
-        let message = format!("{} did not move, and all is as it was{when}: {}", names.join(" and "), error.message);
+        tracing::warn!(volumes = ?names, error = %error.message, "a volume move was rolled back");
+        let when = if taken.is_ok() { "" } else { " (the rollback takes effect once the managers accept writes)" };
+        let message = format!("failed to move {}, so the move was rolled back{when}: {}", names.join(" and "), error.message);
         Err(ApiError { message, ..error })
     }
 }

@@ -1,5 +1,6 @@
-//! The network view of a session's node: always sent before the assignments of the same look, so that a container finds its network. And
-//! the drain: a task is told to stop only when no node sends it new connections any more.
+//! Sends the network view to a session's node, and implements connection draining. The view is
+//! always sent before the assignments of the same round, so that a container's network exists when
+//! it starts. A task is only told to stop once no node sends it new connections.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,30 +16,31 @@ use cluster_types::{
 use super::{Ended, Session};
 use crate::looks::Look;
 
-/// Containers that one node may say it waits for.
+/// The maximum number of container addresses for which a node may report requests in flight.
 const ANSWERING: usize = 10_000;
 
-/// What the node was shown.
+/// The network view that was last sent to the node.
 #[derive(Default)]
 pub(super) struct Shown {
-    /// All but the other nodes.
+    /// The view, except for the peers.
     items: Option<ViewItems>,
-    /// All nodes, itself among them. Sessions share this.
+    /// All nodes, including this one. The value is shared between sessions.
     peers: Arc<ViewItems>,
     takes_turnovers: bool,
-    /// The entry up to which it was looked at.
+    /// The log index up to which the view has been evaluated.
     looked: Version,
-    /// When tasks are held back no longer, whatever the nodes say.
+    /// The deadline after which draining tasks are stopped, even without acknowledgments from the
+    /// nodes.
     due: Option<Timestamp>,
 }
 
 impl Shown {
-    /// Nothing, to an agent that said hello.
+    /// Creates the initial state for an agent, with nothing sent.
     pub(super) fn to(hello: &pb::Hello) -> Self {
         Self { takes_turnovers: hello.takes_turnovers, ..Self::default() }
     }
 
-    /// The messages that lead to the view that a node is to have now.
+    /// Returns the messages that bring a node's view up to date.
     fn next(&mut self, node: NodeId, look: &Look) -> Vec<pb::NetworkPiece> {
         let (wanted, peers) = look.fabric.parts(&look.view, node);
         let mut delivery = self.items.as_ref().map_or_else(|| Delivery::whole(&wanted), |sent| Delivery::between(sent, &wanted));
@@ -54,16 +56,17 @@ impl Shown {
 }
 
 impl Session {
-    /// Sends the network view, or what changed in it.
+    /// Sends the full network view, or the changes since the last one.
     pub(super) async fn show(&mut self, look: &Look) -> Ended {
         let index = look.index;
-        // Versions only grow. What the view has more than this version was not noted yet, and wakes the session when it is.
+        // View versions only increase. If the state is ahead of this index, those entries wake the
+        // session again once they are routed.
         if self.shown.items.is_some() && index <= self.shown.looked {
             return Ok(());
         }
         self.shown.looked = index;
         let pieces = self.shown.next(self.handle.node, look);
-        // Before anything is sent: the acknowledgement may be fast.
+        // Record the progress before sending, because the acknowledgment may arrive immediately.
         if self.handle.progress(|progress| progress.look(index, !pieces.is_empty())) {
             self.core.sessions.applied();
         }
@@ -73,31 +76,34 @@ impl Session {
         Ok(())
     }
 
-    /// Whether the networks of a new task are in what the node was shown. The rare one that is newer comes with the next look. A node without
-    /// a number is shown none.
+    /// Returns whether the node has been sent all networks of a new task. In the rare case that a
+    /// network is newer, the task is sent in the next round. A node without a node number gets no
+    /// networks at all.
     pub(super) fn shows_networks(&self, assignment: &TaskAssignment) -> bool {
         let Some(shown) = self.shown.items.as_ref().filter(|shown| shown.contains_key(&ViewKey::Own)) else { return true };
         assignment.addresses.iter().all(|has| shown.contains_key(&ViewKey::Network(has.network)))
     }
 
-    /// The node applied the view of a version.
+    /// Records that the node has applied a version of the view.
     pub(super) fn applied(&self, version: Version) {
         if self.handle.progress(|progress| progress.acknowledge(version)) {
             self.core.sessions.applied();
         }
     }
 
-    /// The node's requests that are open go to these, and no new ones do.
+    /// Records the container addresses to which the node still has requests in flight, but sends no
+    /// new ones.
     pub(super) fn answering(&self, answering: pb::Answering) {
-        // What is no address is nobody's.
+        // Ignore invalid addresses.
         let addresses = answering.addresses.iter().take(ANSWERING).filter_map(|address| address.parse().ok()).collect();
         if self.handle.set_answering(addresses) {
             self.core.sessions.answered();
         }
     }
 
-    /// The node's tasks that are not told yet to stop. While there are any, the session looks again when all nodes have applied a newer view,
-    /// and when their time is up.
+    /// Returns the node's tasks that are draining and must not be told to stop yet. While there are
+    /// any, the session is woken when all nodes have applied a newer view, and at the drain
+    /// deadline.
     pub(super) fn held(&mut self, view: &View) -> BTreeSet<TaskId> {
         let mut tasks = view.tasks_on_node(self.handle.node);
         if !tasks.any(|task| task.status.state == TaskState::Running && !task.is_wanted()) {
@@ -114,7 +120,7 @@ impl Session {
         held
     }
 
-    /// Waits until the time of the tasks that are held back is up.
+    /// Waits until the drain deadline, or forever if no task is draining.
     pub(super) async fn due(&self) {
         match self.shown.due {
             Some(at) => tokio::time::sleep(at.since(self.core.clock.now())).await,

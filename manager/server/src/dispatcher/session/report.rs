@@ -1,4 +1,4 @@
-//! What a node says of its tasks and of its data path, on its way into the log.
+//! Validates a node's task and network status reports, and queues them for the log.
 
 use cluster_api::pb;
 use cluster_types::limits::{ERROR_BYTES, OUTPUT_BYTES, PROBE_BYTES};
@@ -7,11 +7,12 @@ use cluster_types::{Change, NodeNetwork, NodeStep, TaskId, TaskStatus};
 use super::Session;
 use crate::described::TEXT_BYTES;
 
-/// Most ports that a node may say are not open, or open for a task.
+/// The maximum number of ports in a node's list of port conflicts, or in a task's status.
 const PORTS: usize = 1_024;
 
 impl Session {
-    /// Statuses of the node's own tasks go to the log; others are dropped (failures H5), and acknowledged so that they do not come again.
+    /// Queues the statuses of the node's own tasks. Statuses of other tasks are dropped, because a
+    /// node must not affect them, but are acknowledged so that they are not resent.
     pub(super) fn report(&mut self, report: pb::Report) {
         self.received += report.tasks.len() as u64;
         let view = self.core.raft.view();
@@ -19,25 +20,25 @@ impl Session {
         for report in report.tasks {
             match read(report) {
                 Ok((id, status)) if view.task(id).is_some_and(|task| task.node == Some(self.handle.node)) => statuses.push((id, status)),
-                Ok((id, _)) => tracing::debug!(node = %self.handle.node, task = %id, "reported a task that is not, or no longer, its own"),
-                Err(error) => tracing::warn!(node = %self.handle.node, %error, "sent a report that cannot be read"),
+                Ok((id, _)) => tracing::debug!(node = %self.handle.node, task = %id, "ignoring a report for a task that is not assigned to this node"),
+                Err(error) => tracing::warn!(node = %self.handle.node, %error, "ignoring an invalid task report"),
             }
         }
         self.core.reports.tasks(&self.handle, statuses, self.received);
     }
 
-    /// What a node says of its data path goes to the log when it is news.
+    /// Queues a node's network status if it has changed.
     pub(super) fn describe_network(&mut self, network: pb::NodeNetwork) {
         let node = self.handle.node;
         let mut network = match NodeNetwork::try_from(network) {
             Ok(network) => network,
-            Err(error) => return tracing::warn!(%node, %error, "described its data path in words that cannot be read"),
+            Err(error) => return tracing::warn!(%node, %error, "ignoring an invalid network status report"),
         };
         network.conflicts.truncate(PORTS);
         for text in network.trouble.iter_mut().chain(&mut network.repaired) {
             cut(text, ERROR_BYTES);
         }
-        // The last one may not be in the state yet.
+        // Compare with the previous report first, because it may not be in the state yet.
         let view = self.core.raft.view();
         let known = self.described.as_ref().or_else(|| view.node(node).map(|node| &node.network));
         if known != Some(&network) {
@@ -47,7 +48,7 @@ impl Session {
     }
 }
 
-/// A status as a node sends it. Its words are cut to what the state keeps.
+/// Parses a task report, and truncates its texts to the limits of the state.
 fn read(report: pb::TaskReport) -> Result<(TaskId, TaskStatus), cluster_api::FieldError> {
     let missing = |field: &str| cluster_api::FieldError::new(field, "is missing");
     let task =

@@ -1,5 +1,5 @@
-//! What moves leave behind: those that nobody waits for are taken back, and old copies are deleted. Done by the leader, from what the state says
-//! alone.
+//! Cleans up after volume moves: rolls back moves that have no waiting client, and deletes stale
+//! copies. This runs on the leader and is driven entirely by the state.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use cluster_types::{Change, Content, NamedKind, NamedStep, NodeState, Object, Vo
 
 use super::super::super::{ControlService, summon};
 
-/// After something that could not be done.
+/// The delay before retrying while cleanup work remains.
 const AGAIN: Duration = Duration::from_secs(2);
 
-/// Goes on until it is dropped.
+/// Runs the cleanup until the future is dropped.
 pub(crate) async fn tidy(control: &ControlService) {
     let (_, mut feed) = control.core.raft.subscribe();
     loop {
@@ -34,7 +34,7 @@ fn is_volume(object: &Object) -> bool {
     object.object().is_some_and(|named| matches!(named.content, Content::Volume(_)))
 }
 
-/// Does what can be done now. Whether nothing is left.
+/// Does all cleanup that is currently possible. Returns whether nothing remains.
 async fn look(control: &ControlService) -> bool {
     let view = control.core.raft.view();
     let mut is_tidy = true;
@@ -43,8 +43,8 @@ async fn look(control: &ControlService) -> bool {
         let step = |step| vec![Change::Named(named.id, NamedStep::Move(step))];
         if let Some(moving) = &volume.moving {
             if !control.moves.lock().contains(&moving.id) {
-                tracing::info!(volume = named.name, "nobody waits for its move any more: it stays where it was");
-                // What comes of it is seen at the next look.
+                tracing::info!(volume = named.name, "rolling back a volume move that no client is waiting for");
+                // The next pass sees whether this succeeded.
                 let _ = control.core.propose_each(step(VolumeStep::Stay(moving.id))).await;
             }
             is_tidy = false;
