@@ -1,8 +1,9 @@
-//! Access tokens: `CA1-<access>-<digest>-<secret>`. They let people and programs command the cluster from hosts that are no part of it.
+//! Access tokens, which let users and programs manage the cluster from outside it.
 //!
-//! The digest is that of the cluster's root certificate, as in a [`crate::JoinToken`]: the client knows the cluster before it says the secret.
-//! The managers keep the SHA-256 of the secret alone, so that no list or log gives it away. Who has a backup
-//! has the authority's key, and needs no token.
+//! The format is `CA1-<access>-<digest>-<secret>`. As in a [`crate::JoinToken`], the digest
+//! identifies the cluster's root certificate, so the client can verify the cluster before it sends
+//! the secret. Managers store only the SHA-256 hash of the secret, so no listing or log can leak
+//! it. A backup contains the CA key, so anyone who has a backup needs no token.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,23 +13,24 @@ use serde::{Deserialize, Serialize};
 use crate::Timestamp;
 use crate::token::{InvalidToken, parse_digest, parse_secret};
 
-/// How far an access token reaches. Each has the rights of those before it.
+/// The permissions of an access token. Each level includes the levels before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Access {
-    /// Sees everything but secrets, and changes nothing.
+    /// Can read everything except secrets, and cannot change anything.
     Read,
-    /// Changes services and networks and enters their containers, as long as these do not reach into their hosts.
+    /// Can change services and networks and run commands in their containers, unless those
+    /// containers have access to their hosts.
     Deploy,
-    /// Everything, as on a manager's own host.
+    /// Has full access, like a local user on a manager.
     Operator,
 }
 
 impl Access {
-    /// All of them, the least first.
+    /// All levels, from least to most privileged.
     pub const ALL: [Self; 3] = [Self::Read, Self::Deploy, Self::Operator];
 
-    /// The word for users.
+    /// Returns the name shown to users.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -49,37 +51,37 @@ impl FromStr for Access {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        Self::ALL.into_iter().find(|access| access.word() == text).ok_or_else(|| format!("`{text}` is none of operator, deploy and read"))
+        Self::ALL.into_iter().find(|access| access.word() == text).ok_or_else(|| format!("invalid role `{text}`: use operator, deploy or read"))
     }
 }
 
-/// What the managers keep of an access token.
+/// The record of an access token that the managers store.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Permit {
-    /// How far it reaches.
+    /// The token's permissions.
     pub access: Access,
-    /// SHA-256 of its secret.
+    /// The SHA-256 hash of the token's secret.
     pub digest: [u8; 32],
-    /// When it ends by itself; none is never.
+    /// The expiry time, or `None` if the token never expires.
     pub expires: Option<Timestamp>,
 }
 
-/// Hides the digest: it is of no use, and long.
+/// Omits the digest, which is long and not useful in logs.
 impl fmt::Debug for Permit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Permit({}, {:?})", self.access, self.expires)
     }
 }
 
-/// What its holder has: the cluster that is meant, and the right to command it.
+/// An access token as the client holds it. It identifies a cluster and grants access to it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AccessToken {
-    /// How far it reaches, for its holder to see. What the managers keep counts.
+    /// The access level, for information only. Managers enforce the level in their [`TokenRecord`].
     pub access: Access,
     /// SHA-256 of the cluster's root certificate in DER form.
     pub ca_digest: [u8; 32],
-    /// 128 bits that only its holder knows.
+    /// The 128-bit secret, known only to the token's holder.
     pub secret: u128,
 }
 
@@ -93,7 +95,7 @@ impl fmt::Display for AccessToken {
     }
 }
 
-/// Hides the secret: a token may end up in a log line.
+/// Omits the secret, because a token may end up in a log line.
 impl fmt::Debug for AccessToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "AccessToken({})", self.access)
@@ -107,10 +109,10 @@ impl FromStr for AccessToken {
         let invalid = InvalidToken::access;
         let parts: Vec<&str> = text.trim().split('-').collect();
         let ["CA1", access, digest, secret] = parts[..] else {
-            return Err(invalid("CA1, a role and two numbers with - between them are expected; part of it may be missing"));
+            return Err(invalid("expected CA1-ROLE-DIGEST-SECRET; it may be truncated"));
         };
         Ok(Self {
-            access: access.parse().map_err(|_| invalid("its role is none of operator, deploy and read"))?,
+            access: access.parse().map_err(|_| invalid("its role must be operator, deploy or read"))?,
             ca_digest: parse_digest(digest).ok_or(invalid("its third part is not 64 hexadecimal digits"))?,
             secret: parse_secret(secret).ok_or(invalid("its last part is not 32 hexadecimal digits"))?,
         })

@@ -1,14 +1,16 @@
-//! Images ahead: what a node fetches before the task comes that needs it. Decided by `decide::ahead`, sent by the dispatcher, kept in the
-//! agent's memory.
+//! Image prefetching: a node pulls an image before it is assigned the task that needs it.
+//!
+//! The leader decides what to prefetch and the dispatcher sends it. The agent keeps it only in
+//! memory.
 
 use crate::{Delivered, ServiceId};
 
-/// The image that the next tasks of a service need. A service has one at a time.
+/// The image that a service's next tasks will need. A service has at most one at a time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImageAhead {
     /// The service.
     pub service: ServiceId,
-    /// As its spec names it.
+    /// The image reference from the service's spec.
     pub image: String,
 }
 

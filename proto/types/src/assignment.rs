@@ -1,4 +1,7 @@
-//! Assignments: what a node is told to run. Made by `decide::assignment`, sent by the dispatcher, kept by the agent's ledger.
+//! Assignments: the tasks that a node must run.
+//!
+//! `decide::assignment` computes them, the dispatcher sends them, and the agent saves them in its
+//! task store.
 
 use std::sync::Arc;
 
@@ -6,34 +9,34 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Delivered, DesiredState, GenericGrant, Items, PublishedPort, ServiceId, TaskAddress, TaskId, TaskSpec};
 
-/// One task as its node needs to know it.
+/// The information that a node needs to run one task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskAssignment {
     /// The task.
     pub task: TaskId,
     /// Its service.
     pub service: ServiceId,
-    /// The service's name: for host names, cgroups people look at, and logs.
+    /// The service's name, used in host names, cgroup names and logs.
     pub service_name: String,
     /// 1-based slot; 0 for a global service.
     pub slot: u64,
-    /// What is wanted.
+    /// The desired state.
     pub desired: DesiredState,
-    /// What to run.
+    /// The task's spec.
     pub spec: Arc<TaskSpec>,
     /// Host-mode ports to open.
     pub ports: Vec<PublishedPort>,
-    /// Its address in each of its networks.
+    /// The task's address in each of its networks.
     pub addresses: Vec<TaskAddress>,
-    /// The generic resources that it is given.
+    /// The generic resources granted to the task.
     #[serde(default)]
     pub generic: GenericGrant,
-    /// The task of this node whose network it shares.
+    /// The task on the same node whose network namespace this task shares.
     #[serde(default)]
     pub beside: Option<TaskId>,
 }
 
-/// What a node is to run.
+/// All tasks assigned to a node.
 pub type Assignments = Items<TaskAssignment>;
 
 impl Delivered for TaskAssignment {
@@ -44,13 +47,14 @@ impl Delivered for TaskAssignment {
     }
 }
 
-/// Orders what a node is told. An agent refuses a lower incarnation or term and resyncs on a gap in the sequence (failures A17, D1).
+/// Orders the messages that a node receives. An agent rejects a lower incarnation or term, and
+/// resynchronizes after a gap in the sequence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct SessionStamp {
-    /// Of the cluster: counts recoveries.
+    /// The cluster's incarnation, which increases with each recovery from quorum loss.
     pub incarnation: u64,
-    /// Raft term of the leader that sent it.
+    /// The Raft term of the leader that sent the message.
     pub term: u64,
-    /// 1, 2, 3 … within a session; 1 is a full set.
+    /// The message number within the session, starting at 1. Message 1 is a full set.
     pub sequence: u64,
 }

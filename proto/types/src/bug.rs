@@ -1,9 +1,11 @@
-//! Planted bugs: what a simulation must find, to show that it can. Only with the feature `bugs`, which no product build has; without it the
-//! macro [`bug!`](crate::bug!) is the word `false`.
+//! Planted bugs, which test that the simulators detect real failures.
+//!
+//! This module requires the `bugs` feature, which release binaries never enable. Without the
+//! feature, the [`bug!`](crate::bug!) macro expands to `false`.
 
 use std::cell::Cell;
 
-/// Declares the bugs, with what each does: first those of the model of a cluster, then those of the log and the group on it.
+/// Declares the bugs: first those for the cluster simulator, then those for the Raft simulator.
 macro_rules! bugs {
     ($($(#[doc = $text:literal])+ $name:ident,)*; $($(#[doc = $log_text:literal])+ $log_name:ident,)*) => {
         /// A planted bug.
@@ -14,9 +16,9 @@ macro_rules! bugs {
         }
 
         impl Bug {
-            /// Those that a simulated cluster on a model of Raft can find.
+            /// The bugs that the cluster simulator, which runs on a model of Raft, can detect.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
-            /// Those that the simulated Raft group can find.
+            /// The bugs that the Raft simulator can detect.
             pub const LOG: &[Self] = &[$(Self::$log_name,)*];
         }
     };
@@ -27,100 +29,100 @@ bugs! {
     FalseQuorum,
     /// A follower acknowledges entries that are not on its disk yet.
     AckBeforeSync,
-    /// A new leader goes by its own clock, however far the last one had come.
+    /// A new leader uses its own clock, even if it is behind the previous leader's timestamps.
     TimeGoesBack,
-    /// The leader loop decides again while the fate of its last plan is not known.
+    /// The leader loop plans again while the outcome of its last plan is unknown.
     DecidesAgain,
-    /// The leader loop drops events when many come at once.
+    /// The leader loop drops events when many arrive at once.
     ForgetsEvents,
-    /// The leader loop forgets running timers when a plan was applied.
+    /// The leader loop loses its pending timers after a plan is applied.
     CarryForgotten,
-    /// Now and then an event is not told.
+    /// An event is occasionally not emitted.
     EventMissing,
-    /// A report may take a task back.
+    /// A status report can move a task to an earlier state.
     TaskGoesBack,
-    /// Addresses that are given back stay taken.
+    /// Released addresses stay allocated.
     AddressLeak,
-    /// An address that is taken is given again.
+    /// An address that is in use is allocated again.
     AddressTwice,
-    /// A port that is taken is given again.
+    /// A port that is in use is allocated again.
     PortTwice,
-    /// The number of a node is given to another.
+    /// A node's overlay number is also allocated to another node.
     NumberTwice,
     /// A task's record is removed while it runs.
     ReaperRunning,
-    /// Ended tasks are kept for ever.
+    /// Finished tasks are kept forever.
     HistoryUnbounded,
-    /// A slot that lost its task gets two.
+    /// A slot that lost its task gets two replacements.
     DoubleSlot,
-    /// What is reserved on a node is not counted.
+    /// Existing reservations on a node are ignored.
     OverCommit,
-    /// A node is told to run the tasks of another.
+    /// A node is assigned another node's tasks.
     WrongNode,
-    /// A task is told to stop before the others know.
+    /// A task is stopped before other nodes have removed its endpoint.
     DrainSkipped,
     /// A restart does not wait for its delay.
     RestartDelayLost,
-    /// A pass does not look at services whose tasks ended.
+    /// A pass skips services whose tasks have exited.
     ForgetsService,
-    /// An update takes on all places at once.
+    /// An update replaces all slots at once.
     ParallelismIgnored,
-    /// A task that ends while it is monitored is no failure of its update.
+    /// A task that exits during the monitor period does not count as an update failure.
     MonitorNotCounted,
-    /// A session does not look when the traffic to a task begins or ends.
+    /// A session does not recompute the network view when a task starts or stops serving traffic.
     ViewForgotten,
-    /// A task that is to stop stays in the views.
+    /// A task that is being stopped stays in the network views.
     EndpointStays,
-    /// A container that is lost, or ended with its host, is made and started again.
+    /// A container that was lost, or stopped by a host reboot, is recreated and started again.
     StartsAgain,
-    /// An agent acts before it has saved what it was told.
+    /// An agent acts on assignments before it has saved them.
     ActsBeforeSaved,
-    /// An agent keeps tasks that the full set no longer has.
+    /// An agent keeps tasks that are missing from a new full set.
     SupersededKept,
-    /// The last change of a stack's deploy is lost.
+    /// The last change of a stack deployment is lost.
     DeployCutShort,
-    /// Secrets go to every node.
+    /// Secrets are sent to every node.
     SecretEverywhere,
-    /// A node keeps a secret when the container that needed it runs.
+    /// A node keeps a secret after the container that needed it has started.
     SecretStays,
-    /// Nodes go on fetching images ahead when an update is over.
+    /// Nodes continue to prefetch images after an update has finished.
     AheadStays,
-    /// A node changes what a user's image needs.
+    /// A node can change the content of an image that a user pushed.
     NodeBelieved,
-    /// A volume goes where there is room, and leaves its data.
+    /// A volume is reassigned to a node with free capacity, without its data.
     VolumeMoves,
-    /// A container takes its volumes with it when it is removed.
+    /// Removing a container also removes its volumes.
     VolumeGoesWithTask,
-    /// The data of a volume moves while it is still written to.
+    /// A volume's data is moved while a task still writes to it.
     MoveWaitsForNobody,
-    /// A move that nobody waits for is never taken back.
+    /// An abandoned volume move is never rolled back.
     MoveNeverTakenBack,
-    /// Nobody remembers the copy that a move leaves behind.
+    /// The stale copy that a volume move leaves behind is not recorded.
     OldCopyStays,
-    /// Tasks wait for no other service.
+    /// Tasks do not wait for their service's dependencies.
     DependencyIgnored,
-    /// A container goes on when the one has ended whose network it shares.
+    /// A sidecar keeps running after its network parent has exited.
     SidecarStays,
     ;
-    /// The log says that entries are durable before it has written them.
+    /// The log reports entries as durable before it has written them.
     LogAckBeforeSync,
-    /// The log is written and not synced.
+    /// The log is written but not synced.
     LogSyncSkipped,
     /// A vote is not written.
     VoteNotWritten,
     /// Votes are not read back after a restart.
     VoteForgotten,
-    /// A snapshot gets its name before it is synced.
+    /// A snapshot file is renamed into place before it is synced.
     SnapshotNotSynced,
-    /// A new segment does not repeat the vote of the one before.
+    /// A new segment does not repeat the vote from the previous segment.
     MarksNotRepeated,
-    /// What a killed process wrote counts after the restart without a sync.
+    /// Unsynced writes of a killed process are treated as durable after the restart.
     ReadNotSynced,
-    /// A torn end of the log is not wiped.
+    /// A torn write at the end of the log is not erased.
     TornEndStays,
-    /// Entries are known as committed that are not.
+    /// Uncommitted entries are recorded as committed.
     CommittedTooFar,
-    /// A snapshot that was received is kept, and the state stays as it was.
+    /// A received snapshot is saved but not applied to the state.
     SnapshotNotTaken,
 }
 
@@ -128,12 +130,12 @@ thread_local! {
     static PLANTED: Cell<Option<Bug>> = const { Cell::new(None) };
 }
 
-/// Plants a bug in this thread, or none.
+/// Plants `bug` in this thread, or clears the planted bug if it is `None`.
 pub fn plant(bug: Option<Bug>) {
     PLANTED.set(bug);
 }
 
-/// Whether a bug is planted in this thread.
+/// Returns whether `bug` is planted in this thread.
 #[must_use]
 pub fn is_planted(bug: Bug) -> bool {
     PLANTED.get() == Some(bug)

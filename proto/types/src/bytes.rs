@@ -1,6 +1,8 @@
-//! Sizes of memory as users write them: `512M`, `1g`, `64MiB`. Powers of 1024 always, as in the compose specification.
+//! Parsing and formatting of byte sizes such as `512M`, `1g` and `64MiB`. Units are always powers
+//! of 1024, as in the Compose specification.
 
-/// Bytes of a size such as `300`, `64k`, `512M`, `1.5g`, `2GiB`. The error says what is wrong.
+/// Parses a size such as `300`, `64k`, `512M`, `1.5g` or `2GiB` into bytes. The error is a message
+/// for the user.
 pub fn parse_bytes(text: &str) -> Result<u64, String> {
     let trimmed = text.trim();
     let digits = trimmed.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(trimmed.len());
@@ -23,11 +25,11 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
     if !bytes.is_finite() || bytes < 0.0 || bytes >= u64::MAX as f64 {
         return Err(overflow());
     }
-    #[expect(clippy::cast_possible_truncation, reason = "the range was checked; parts of a byte are dropped")]
+    #[expect(clippy::cast_possible_truncation, reason = "the range is checked above, and fractions of a byte are dropped")]
     Ok(bytes as u64)
 }
 
-/// A size for people: `512 MiB`, `1.5 GiB`.
+/// Formats a size for display, such as `512 MiB` or `1.5 GiB`.
 #[must_use]
 pub fn print_bytes(bytes: u64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];

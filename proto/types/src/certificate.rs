@@ -1,139 +1,146 @@
-//! Certificates for the names of routes, and the authorities that they are ordered from by ACME. Both are named objects.
+//! TLS certificates for routes, and the ACME servers that issue them. Both are named objects.
 //!
-//! All that an order has come to is here, so the next leader goes on with it. When one is due is decided by `decide::certificates`. The certificates
-//! of nodes are another thing: see [`crate::CaRoot`].
+//! The progress of an order is part of the replicated state, so a new leader can continue it.
+//! `decide::certificates` decides when to place an order. For node certificates, see
+//! [`crate::CaRoot`].
 
 use serde::{Deserialize, Serialize};
 
 use crate::route::{covers, words};
 use crate::{Payload, Timestamp};
 
-/// Below this path every host answers an authority that asks for a proof.
+/// The path prefix under which every host responds to HTTP-01 challenges.
 pub const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
-/// For this token a host answers with the id of its node: so the leader sees where a name leads before an authority looks.
+/// The challenge token to which a host responds with its node id. The leader uses it to check that
+/// a name points to the cluster before it starts a real challenge.
 pub const OWN_TOKEN: &str = "cluster-node";
 
-/// What the cluster has for one name.
+/// The certificate state of one domain name.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Certificate {
-    /// What is served.
+    /// The certificate that is currently served.
     pub issued: Option<Issued>,
-    /// What is under way.
+    /// The order in progress.
     pub order: Option<Order>,
-    /// Why the last try came to nothing.
+    /// The backoff after failed attempts.
     pub setback: Option<Setback>,
-    /// The proof that is tried next: the one that worked, or the other one.
+    /// The challenge type to try next: the last one that worked, or the other one after a failure.
     pub proof: Proof,
 }
 
-/// A certificate with its key.
+/// An issued certificate and its private key.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Issued {
-    /// Its chain and its key, as PEM. Hosts that serve get it, users never.
+    /// The certificate chain and private key, as PEM. They are sent to hosts that serve routes, and
+    /// never to users.
     pub bundle: Payload,
-    /// The names that it is good for.
+    /// The domain names that the certificate is valid for.
     pub names: Vec<String>,
-    /// Who signed it, for people.
+    /// The name of the issuing CA, for display.
     pub signer: String,
-    /// When the cluster got it.
+    /// The time at which the cluster obtained the certificate.
     pub since: Timestamp,
-    /// When it ends.
+    /// The expiry time.
     pub until: Timestamp,
-    /// None for one that was imported.
+    /// The renewal schedule, or `None` for an imported certificate.
     pub renewal: Option<Renewal>,
 }
 
-/// When a certificate is replaced.
+/// The renewal schedule of a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Renewal {
-    /// The directory of the authority that it is from.
+    /// The directory URL of the ACME server that issued the certificate.
     pub directory: String,
-    /// When the next one is ordered.
+    /// The time at which to order a new certificate.
     pub at: Timestamp,
-    /// When the authority is asked whether that is still the time (RFC 9773); none when it does not say.
+    /// The time at which to request renewal information again (RFC 9773), or `None` if the ACME
+    /// server provides none.
     pub ask_at: Option<Timestamp>,
 }
 
-/// An order that an authority has taken.
+/// An order that an ACME server has accepted.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Order {
-    /// The authority's directory.
+    /// The directory URL of the ACME server.
     pub directory: String,
-    /// Where it has the order.
+    /// The URL of the order.
     pub url: String,
-    /// When it took it.
+    /// The time at which the order was placed.
     pub placed: Timestamp,
-    /// The key of the certificate to come, as PEM.
+    /// The private key for the requested certificate, as PEM.
     pub key: Payload,
-    /// What all hosts answer when the authority looks: its token, a dot, and the account's fingerprint.
+    /// The key authorization that all hosts serve for the challenge: the token, a dot and the
+    /// account key's thumbprint.
     pub answer: Option<String>,
 }
 
-/// Tries that came to nothing.
+/// The backoff state after failed attempts to obtain a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Setback {
-    /// Of the last one, for people.
+    /// The error message of the last attempt.
     pub why: String,
-    /// When the first one was.
+    /// The time of the first failed attempt.
     pub since: Timestamp,
-    /// How often an authority said no: that counts against its limits.
+    /// The number of attempts that an ACME server rejected. These count against its rate limits.
     pub refusals: u32,
-    /// The authority that was tried last, by its directory.
+    /// The directory URL of the ACME server that was tried last.
     pub directory: String,
-    /// When it is tried again.
+    /// The time of the next attempt.
     pub retry_at: Timestamp,
 }
 
-/// How an authority is shown that a name is ours.
+/// The ACME challenge type that proves control of a domain name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Proof {
-    /// By a page on port 80.
+    /// HTTP-01: an HTTP response on port 80.
     #[default]
     Http,
-    /// By a handshake on port 443.
+    /// TLS-ALPN-01: a TLS handshake on port 443.
     TlsAlpn,
-    /// By a record in DNS.
+    /// DNS-01: a DNS record.
     Dns,
 }
 
 words!(Proof, "proof": Http = "http-01", TlsAlpn = "tls-alpn-01", Dns = "dns-01");
 
-/// An authority that certificates are ordered from.
+/// An ACME server from which certificates are ordered.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Issuer {
-    /// The address of its directory.
+    /// The directory URL.
     pub directory: String,
-    /// Whether it is asked only when the other one has failed for long.
+    /// Whether this server is used only after the primary one has been failing for a long time.
     pub is_fallback: bool,
-    /// Whom it may write to.
+    /// The contact email address of the account.
     pub email: Option<String>,
-    /// What its own server is believed by, as PEM; what the host believes when absent.
+    /// The CA certificates (PEM) that verify the ACME server. If absent, the host's trust store is
+    /// used.
     pub roots: Option<String>,
-    /// The id and key of an account that was made elsewhere.
+    /// The key id and key for external account binding.
     pub binding: Option<(String, Payload)>,
-    /// The kind of certificate, in its words.
+    /// The name of the ACME certificate profile.
     pub profile: Option<String>,
-    /// The only proof that is tried.
+    /// If set, the only challenge type to try.
     pub proof: Option<Proof>,
-    /// A program on the managers' hosts that sets records in DNS.
+    /// A program on the managers' hosts that creates DNS records for DNS-01 challenges.
     pub dns_program: Option<String>,
-    /// Whether it is asked also for names that the leader does not see lead here.
+    /// Whether to order certificates even if the leader cannot confirm that the name points to the
+    /// cluster.
     pub skips_check: bool,
-    /// The cluster's account there, with its key.
+    /// The cluster's ACME account, including its key.
     pub account: Option<Payload>,
 }
 
 impl Issuer {
-    /// The directory of the one that is asked where no other is set.
+    /// The directory URL that is used if no issuer is configured.
     pub const USUAL: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
-    /// The name of its object: a cluster has two at most.
+    /// Returns the name of the issuer's object. A cluster has at most two issuers.
     #[must_use]
     pub fn name(&self) -> &'static str {
         if self.is_fallback { "fallback" } else { "first" }
@@ -141,13 +148,13 @@ impl Issuer {
 }
 
 impl Certificate {
-    /// Whether it is served for a host.
+    /// Returns whether the issued certificate is valid for `host`.
     #[must_use]
     pub fn covers(&self, host: &str) -> bool {
         self.issued.iter().flat_map(|issued| &issued.names).any(|name| covers(name, host))
     }
 
-    /// What all hosts answer for it now.
+    /// Returns the key authorization that hosts must currently serve, if any.
     #[must_use]
     pub fn answer(&self) -> Option<&String> {
         self.order.as_ref()?.answer.as_ref()

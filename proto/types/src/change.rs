@@ -1,8 +1,9 @@
-//! Changes of the replicated state: what a log entry holds.
+//! Changes to the replicated state, which are the contents of Raft log entries.
 //!
-//! `cluster-state` applies them, the same everywhere. A change that meets another state than it expects is rejected: an outcome, not an
-//! error, and nothing of it is applied. Each writer of a field has a step of its own, so that a node's report and a manager's wish for
-//! the same task do not collide.
+//! `cluster-state` applies them deterministically on every manager. A change whose precondition
+//! does not hold is rejected and has no effect; rejection is a normal outcome, not an error. Each
+//! writer of a field has its own kind of step, so a node's status report does not conflict with a
+//! manager's change to the same task's desired state.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,221 +13,244 @@ use crate::{
     Timestamp, Unplaced, UpdateStatus, Version, VolumeStep,
 };
 
-/// One entry of the log.
+/// One entry of the Raft log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Entry {
-    /// Idempotency key: applied once however often it is proposed.
+    /// The idempotency key. The entry is applied once, even if it is proposed several times.
     pub request: RequestId,
-    /// The proposer's clock: the only time that apply knows.
+    /// The time on the proposer's clock. Applying the entry uses no other time source.
     pub at: Timestamp,
-    /// What happens when one of the changes is rejected.
+    /// How a rejected change affects the other changes.
     pub mode: EntryMode,
     /// The changes, in order.
     pub changes: Vec<Change>,
 }
 
-/// What happens to an entry when one of its changes is rejected.
+/// Determines how a rejected change affects the rest of its entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EntryMode {
-    /// All or nothing: what a user asked for.
+    /// Applies all changes or none. Used for user requests.
     Atomic,
-    /// Each for itself: plans and reports, which look again anyway.
+    /// Applies each change independently. Used for plans and status reports, which are recomputed
+    /// anyway.
     Each,
 }
 
-/// One change.
+/// One change to the replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Change {
-    /// A new object. Rejected when its id, or the name of a service, is taken.
+    /// Creates an object. Rejected if its id, or a service's name, is already in use.
     Create(Object),
-    /// Another content of an object at version `expect`; a service may have changed since, but for its spec. Of services and nodes only the
-    /// spec is taken, of the cluster all. Tasks are changed by steps only; the name of a service never changes.
+    /// Replaces an object that is at version `expect`. A service may have changed since that
+    /// version, as long as its spec has not. For services and nodes only the spec is replaced; for
+    /// the cluster, the whole object. Tasks change only through steps, and a service's name never
+    /// changes.
     Update {
         /// The new content.
         object: Object,
-        /// The version that the writer saw.
+        /// The version that the writer read.
         expect: Version,
     },
-    /// An object goes; a service takes nothing with it: its tasks are removed by the deciders.
+    /// Removes an object. Removing a service does not remove its tasks; the leader does that
+    /// afterwards.
     Remove {
-        /// Which.
+        /// The object to remove.
         key: ObjectKey,
-        /// The version that the writer saw; none when it must go whatever it is.
+        /// The version that the writer read, or `None` to remove the object unconditionally.
         expect: Option<Version>,
     },
-    /// One field of a task.
+    /// Changes one field of a task.
     Task(TaskId, TaskStep),
-    /// One field of a node.
+    /// Changes one field of a node.
     Node(NodeId, NodeStep),
-    /// One field of a service.
+    /// Changes one field of a service.
     Service(ServiceId, ServiceStep),
-    /// One field of a network.
+    /// Changes one field of a network.
     Network(NetworkId, NetworkStep),
-    /// One part of a named object.
+    /// Changes one part of a named object.
     Named(NamedId, NamedStep),
 }
 
-/// A change of one field of a task.
+/// A change to one field of a task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TaskStep {
-    /// The scheduler places it: node, addresses, generic resources and state `Assigned`. Rejected when it is placed already, no longer wanted, the node is
-    /// gone, an address is another's or not of a block of that node, or a volume of the task is on another node. A task of a global service has its node from the start (state
-    /// `New`) and can be assigned to that one only.
+    /// Assigns the task to a node: sets the node, addresses and generic resources, and the state
+    /// `Assigned`. Rejected if the task is already assigned or is being shut down, the node no
+    /// longer exists, an address is in use or outside the node's blocks, or one of the task's
+    /// volumes is on another node. A task of a global service is bound to its node from state `New`
+    /// and can be assigned only to that node.
     Assign(NodeId, Vec<TaskAddress>, GenericGrant),
-    /// The scheduler says why its own node, or the one with its volumes, does not let it in (state `Pending`, error text). Rejected when it is
-    /// placed already. Tasks for which any node would do wait for one reason together: [`ServiceStep::Unplaced`].
+    /// Records why the task cannot run on the node that it or its volumes are bound to, and sets
+    /// the state `Pending`. Rejected if the task is already assigned. Tasks that could run on any
+    /// node share one reason instead; see [`ServiceStep::Unplaced`].
     Explain(String),
-    /// The managers want more of it; `not_before` is cleared. Rejected when that is backward.
+    /// Advances the desired state and clears `not_before`. Rejected if the desired state would move
+    /// backward.
     Desire(DesiredState),
-    /// Its restart delay is over: `not_before` is cleared and desired `Running`. Rejected when it is no longer wanted.
+    /// Ends the restart delay: clears `not_before` and sets the desired state `Running`. Rejected
+    /// if the task is being shut down.
     Due,
-    /// Its node reports a state from `Accepted` on. Rejected when the node is not its own, the state goes back, or the task has ended in
-    /// another state.
+    /// Records a status from the task's node, in state `Accepted` or later. Rejected if the task is
+    /// not assigned to that node, the state would move backward, or the task has already reached a
+    /// different terminal state.
     Report(NodeId, TaskStatus),
-    /// Its node has been lost for too long: state `Orphaned`.
+    /// Sets the state `Orphaned`, because the task's node has been down for too long.
     Orphan,
-    /// A rebalance wants it on another node, or no longer does. Rejected when it is to be moved and no longer wanted.
+    /// Sets or clears the mark that a rebalance puts on a task to move it. Setting it is rejected
+    /// if the task is being shut down.
     Relocate(bool),
-    /// The scheduler says which volumes it gets, before it places it. Rejected when it is placed already, or one of them is not there.
+    /// Sets the task's volumes before it is assigned. Rejected if the task is already assigned or a
+    /// volume does not exist.
     Volumes(TaskVolumes),
-    /// The scheduler says whose network it shares, before it places it there. Rejected when it is placed already.
+    /// Sets the task's network parent before it is assigned to the parent's node. Rejected if the
+    /// task is already assigned.
     Beside(TaskId),
 }
 
-/// A change of one field of a node.
+/// A change to one field of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeStep {
-    /// Its agent describes the machine.
+    /// Records the agent's description of its host.
     Describe(NodeDescription),
-    /// It came, broke off or is lost.
+    /// Records that the node connected, disconnected or is down.
     Status(NodeStatus),
-    /// It takes or leaves a seat in the Raft group.
+    /// Sets or clears the node's Raft membership.
     Seat(Option<ManagerSeat>),
-    /// Its number in the overlay. Rejected when it has one or the number is another node's.
+    /// Sets the node's overlay number. Rejected if the node already has one or another node has
+    /// this number.
     Number(u16),
-    /// Its agent describes its data path.
+    /// Records the network status that the agent reported.
     Network(NodeNetwork),
 }
 
-/// A change of one field of a service.
+/// A change to one field of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum ServiceStep {
-    /// The rollout's status. Rejected when its target is no longer the service's spec version.
+    /// Sets the update status. Rejected if its target is no longer the service's spec version.
     Update(UpdateStatus),
-    /// What it was given. Rejected when an address or port is another service's, or an address is not of a block of services.
+    /// Sets the allocated virtual IPs and ports. Rejected if another service has one of them, or an
+    /// address is outside the blocks reserved for services.
     Endpoint(Endpoint),
-    /// Back to an earlier spec of its history, as a new revision, with the status of a rollback. Rejected when the spec is no longer `from`,
-    /// or `to` is not in the history.
+    /// Restores an earlier spec from the history as a new revision, and starts a rollback. Rejected
+    /// if the current spec is no longer `from`, or `to` is not in the history.
     RollBack {
-        /// The spec version that is left.
+        /// The spec version to roll back from.
         from: Version,
-        /// The spec version that comes back.
+        /// The spec version to restore.
         to: Version,
-        /// Who, and why.
+        /// The author and message of the change.
         author: Author,
     },
-    /// A user pauses, resumes or promotes the update to that spec version. Rejected when the update is another or not in a state for it.
+    /// Pauses, resumes or promotes the update to the given spec version. Rejected if the current
+    /// update has another target or its state does not allow the action.
     Steer(Version, Steer),
-    /// How a job goes. Rejected when the run goes back.
+    /// Sets the job status. Rejected if the run number would decrease.
     Job(JobStatus),
-    /// Why its tasks find no node, for each spec of which some wait.
+    /// Records why tasks cannot be scheduled, for each spec version that has pending tasks.
     Unplaced(Vec<Unplaced>),
-    /// Its containers get this version of a secret or config, as a new revision. Rejected when it gets none of that object, or the version is gone.
+    /// Switches the service to another version of a secret or config, as a new revision. Rejected
+    /// if the service does not use that object or the version no longer exists.
     Renew {
         /// The secret or config.
         object: NamedId,
-        /// Its version.
+        /// The version number.
         number: u64,
-        /// Who, and why.
+        /// The author and message of the change.
         author: Author,
     },
-    /// The leader has compared the canaries' answers with the others'. Rejected when these canaries wait no longer.
+    /// Records the result of a canary analysis. Rejected if these canaries are no longer waiting
+    /// for promotion.
     Judge {
         /// The spec version of the update.
         target: Version,
-        /// What it came to, with the figures.
+        /// A description of the result, including the measurements.
         verdict: String,
-        /// Whether the update goes on.
+        /// Whether the canaries are promoted.
         promotes: bool,
     },
 }
 
-/// A change of one field of a network.
+/// A change to one field of a network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NetworkStep {
-    /// A block gets an owner. Rejected when it has one, does not exist, the node is gone or may borrow no more.
+    /// Assigns an address block to an owner. Rejected if the block already has an owner or does not
+    /// exist, or if the node no longer exists or has reached its lease limit.
     Claim(u32, BlockOwner),
-    /// A block is free again. Rejected while an address of it is in use, or it is lent to a node that is still there.
+    /// Frees an address block. Rejected while one of its addresses is in use or it is leased to an
+    /// existing node.
     Release(u32),
-    /// A node gives back the block of a loan. Nothing happens when it has no such loan.
+    /// Ends a node's lease of an address block. Does nothing if the node has no such lease.
     TakeBack(NodeId, u64),
-    /// A node says all the names in the blocks that it has borrowed. Those of other addresses are passed over.
+    /// Replaces all DNS names in the blocks leased to a node. Names for other addresses are
+    /// ignored.
     Names(NodeId, crate::LentNames),
 }
 
-/// A change of one part of a named object.
+/// A change to one part of a named object.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NamedStep {
-    /// A secret or config gets another version, `number`. Rejected when that is not the next one. Versions that nothing uses go.
+    /// Adds a version to a secret or config, and deletes versions that are no longer used. Rejected
+    /// if `number` is not the next version number.
     Write {
-        /// One more than the newest.
+        /// The latest version number plus one.
         number: u64,
-        /// Who, and why.
+        /// The author and message of the change.
         author: Author,
         /// The content.
         data: Payload,
     },
-    /// The scheduler says which node has a volume's data from now on. Rejected while another has it that is there.
+    /// Records which node stores a volume's data. Rejected while another existing node stores it.
     Place(NodeId),
-    /// A volume's data moves to another node. Rejected when it cannot, or a task still uses what is to be elsewhere.
+    /// Advances the migration of a volume to another node. Rejected if the step is invalid or a
+    /// task still uses the data that must move.
     Move(VolumeStep),
 }
 
-/// Why a change was not applied.
+/// The reason that a change was not applied.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Rejection {
-    /// The id is taken.
-    #[error("{0} exists already")]
+    /// The id is already in use.
+    #[error("{0} already exists")]
     Exists(ObjectKey),
-    /// The name is taken.
+    /// The name is already in use.
     #[error("the name `{name}` is taken by {holder}")]
     NameTaken {
         /// The name.
         name: String,
-        /// Who has it.
+        /// The object that has the name.
         holder: ObjectKey,
     },
     /// There is no such object.
     #[error("{0} does not exist")]
     Missing(ObjectKey),
-    /// Somebody else was faster.
-    #[error("{key} is at version {found}, not {expected}: it changed meanwhile", found = found.0, expected = expected.0)]
+    /// The object was modified concurrently.
+    #[error("{key} is at version {found}, not {expected}: it was modified concurrently", found = found.0, expected = expected.0)]
     Conflict {
-        /// Which object.
+        /// The object.
         key: ObjectKey,
-        /// The version that the writer saw.
+        /// The version that the writer read.
         expected: Version,
-        /// The version that it has.
+        /// The current version.
         found: Version,
     },
-    /// The step would go back, or its precondition does not hold; the text says which.
+    /// The step would move a state backward, or its precondition does not hold.
     #[error("{key}: {reason}")]
     Refused {
-        /// Which object.
+        /// The object.
         key: ObjectKey,
-        /// Why.
+        /// A description of the problem.
         reason: String,
     },
     /// Another change of an atomic entry was rejected.
-    #[error("not applied because another change of the same request was refused")]
+    #[error("not applied because another change in the same request was rejected")]
     Aborted,
 }
 
 impl Change {
-    /// The object that it is about.
+    /// Returns the key of the object that this change affects.
     #[must_use]
     pub fn key(&self) -> ObjectKey {
         match self {
@@ -242,7 +266,7 @@ impl Change {
 }
 
 impl TaskStep {
-    /// A report of a state with a few words.
+    /// Creates a status report with the given state and message.
     #[must_use]
     pub fn report(node: NodeId, state: crate::TaskState, at: Timestamp, message: &str, container: Option<ContainerStatus>) -> Self {
         Self::Report(node, TaskStatus { state, at, message: message.to_owned(), container, ..TaskStatus::default() })

@@ -1,4 +1,4 @@
-//! The cluster itself: its authority, its join secrets and the addresses that it may give.
+//! The cluster object, which holds the CA, the join secrets and the address pool.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -8,41 +8,45 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ClusterId, Meta, NetworkPool, Timestamp, UnlockKey};
 
-/// The cluster itself: one object.
+/// The cluster-wide settings. The state has exactly one such object.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
-    /// Version and times.
+    /// The object's version and timestamps.
     pub meta: Meta,
-    /// Its id: organisation of every certificate.
+    /// The cluster id, which is the organization name in every node certificate.
     pub id: ClusterId,
-    /// Its name, for people.
+    /// The display name.
     pub name: String,
-    /// Names the cluster's last recovery from a lost quorum: 1 before any, and higher with each, by the clock. Agents refuse a lower one
-    /// (failures A15, A16).
+    /// Identifies the last recovery from quorum loss. It starts at 1, and each recovery raises it
+    /// to a value based on the clock. Agents reject managers with a lower incarnation.
     pub incarnation: u64,
     /// The certificate authority.
     pub ca: CaRoot,
     /// The secrets of the two join tokens.
     pub join: JoinSecrets,
-    /// The addresses that it may give.
+    /// The pool from which addresses are allocated.
     pub network: NetworkPool,
-    /// Where the managers were that the last recovery gave up: one of them may have been recovered too.
+    /// The addresses of the managers that the last recovery dropped. They are kept because one of
+    /// those managers may have been recovered separately.
     #[serde(default)]
     pub given_up: Vec<SocketAddr>,
-    /// How the managers seal their disks. None in a cluster from before there was that, while it may still go back.
+    /// The managers' encryption at rest. `None` in a cluster that predates encryption, as long as
+    /// it can still be downgraded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sealing: Option<Sealing>,
-    /// How long a node may be silent before it counts as down. Without a value, the timeout follows the cluster's size.
+    /// How long a node may be unresponsive before it is marked down. If unset, the timeout depends
+    /// on the cluster's size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_timeout: Option<Duration>,
 }
 
-/// How the managers seal their disks: each with a key of its own.
+/// The settings for encryption at rest. Each manager encrypts its data with its own key.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sealing {
-    /// What the managers' own keys are sealed with (autolock); none: they lie open beside the nodes' identities.
+    /// The key that encrypts the managers' own keys (autolock). If `None`, those keys are stored
+    /// unencrypted next to each node's identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unlock: Option<UnlockKey>,
 }
@@ -57,7 +61,7 @@ pub struct CaRoot {
     pub key: String,
 }
 
-/// Hides the key.
+/// Omits the private key.
 impl fmt::Debug for CaRoot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("CaRoot")
@@ -68,9 +72,9 @@ impl fmt::Debug for CaRoot {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JoinSecrets {
-    /// Lets a node in as a worker.
+    /// The secret for joining as a worker.
     pub worker: JoinSecret,
-    /// Lets a node in as a manager.
+    /// The secret for joining as a manager.
     pub manager: JoinSecret,
 }
 
@@ -80,19 +84,19 @@ pub struct JoinSecrets {
 pub struct JoinSecret {
     /// 128 random bits as `[high, low]` words.
     pub words: [u64; 2],
-    /// When it ends to be valid; none is never.
+    /// The expiry time, or `None` if the secret never expires.
     pub expires: Option<Timestamp>,
 }
 
 impl JoinSecret {
-    /// The secret as one number, as [`crate::JoinToken`] has it.
+    /// Returns the secret as one number, as used in [`crate::JoinToken`].
     #[must_use]
     pub fn bits(&self) -> u128 {
         (u128::from(self.words[0]) << 64) | u128::from(self.words[1])
     }
 }
 
-/// Hides the secret.
+/// Omits the secret.
 impl fmt::Debug for JoinSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("JoinSecret")

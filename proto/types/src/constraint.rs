@@ -1,13 +1,14 @@
-//! Placement constraints: `node.labels.zone == a`. Parsed here, judged in `cluster-decide`.
+//! Parsing of placement constraints such as `node.labels.zone == a`. `cluster-decide` evaluates
+//! them.
 //!
-//! Keys and operators are swarm's; values compare without regard to case.
+//! The keys and operators are the same as in Swarm. Values are compared case-insensitively.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// What of a node a constraint looks at.
+/// The node attribute that a constraint tests.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ConstraintKey {
     /// `node.id`
@@ -24,14 +25,14 @@ pub enum ConstraintKey {
     Label(String),
 }
 
-/// One requirement on a node; a task's constraints must all hold.
+/// A requirement on a node. A node must satisfy all of a task's constraints.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Constraint {
-    /// What is looked at.
+    /// The attribute to test.
     pub key: ConstraintKey,
     /// `true` for `==`, `false` for `!=`.
     pub equal: bool,
-    /// What it is compared with.
+    /// The value to compare with.
     pub value: String,
 }
 
@@ -54,21 +55,22 @@ impl fmt::Display for Constraint {
     }
 }
 
-/// Why a text is not a constraint.
+/// An error from parsing a constraint.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidConstraint {
-    /// No `==` or `!=` in it.
+    /// The text contains neither `==` nor `!=`.
     #[error("`{0}` has no operator: write KEY==VALUE or KEY!=VALUE")]
     Operator(String),
-    /// The key is not one of the known ones.
-    #[error("`{0}` is no constraint key: use node.id, node.hostname, node.role, node.platform.os, node.platform.arch or node.labels.NAME")]
+    /// The key is unknown.
+    #[error("unknown constraint key `{0}`: use node.id, node.hostname, node.role, node.platform.os, node.platform.arch or node.labels.NAME")]
     Key(String),
-    /// Docker's labels of its engine.
+    /// The key refers to a Docker engine label, which is not supported.
     #[error(
-        "`{0}`: hosts have no labels of their own here; give the node one (`cluster node update --label-add KEY=VALUE NODE`) and use node.labels.KEY"
+        "`{0}`: engine labels are not supported; add a node label (`cluster node \
+         update --label-add KEY=VALUE NODE`) and use node.labels.KEY"
     )]
     Engine(String),
-    /// The value is empty or has characters that no node can have.
+    /// The value is empty or contains characters that are not allowed in node attributes.
     #[error("`{0}` has an invalid value: use letters, digits and - _ . : / ")]
     Value(String),
 }

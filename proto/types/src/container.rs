@@ -1,4 +1,5 @@
-//! What a runtime sees of a container: the observation that the task machine judges.
+//! The state of a container as the runtime observes it. This is the input to the task state
+//! machine.
 
 use std::sync::Arc;
 
@@ -6,57 +7,57 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ContainerStatus, HealthCheck, Timestamp};
 
-/// Where a container is in its life on a host.
+/// The lifecycle phase of a container on its host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub enum ContainerPhase {
-    /// The runtime has nothing of it.
+    /// The container does not exist.
     #[default]
     Absent,
-    /// Image and root file system are ready; nothing runs.
+    /// The image and root file system are ready, but no process is running.
     Prepared,
-    /// Its process runs.
+    /// The container's process is running.
     Running,
-    /// Its process ended; files and logs are still there.
+    /// The process has exited. The container's files and logs still exist.
     Exited,
 }
 
-/// A container as its runtime sees it now.
+/// The current state of a container, as observed by the runtime.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Observed {
-    /// Where it is.
+    /// The lifecycle phase.
     pub phase: ContainerPhase,
-    /// PID and address while it runs, exit code after.
+    /// The PID and address while the container runs, and the exit code afterwards.
     pub container: ContainerStatus,
-    /// Since when, by the host's clock.
+    /// The time at which the phase began, on the host's clock.
     pub at: Timestamp,
-    /// Why it could not start, or how it ended, when there is more to say than the exit code.
+    /// The reason that the container failed to start, or details of its exit beyond the exit code.
     pub error: Option<String>,
-    /// How it is asked for its health while it runs, the image's part included.
+    /// The checks to run while the container is running, including settings from the image.
     #[serde(default)]
     pub checks: Arc<Checks>,
 }
 
-/// The checks of a container, as its spec and its image say together.
+/// A container's checks, after merging its spec with its image.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Checks {
-    /// Whether it lives.
+    /// The health check, which tests whether the container is alive.
     pub health: Option<HealthCheck>,
-    /// Whether it takes traffic.
+    /// The readiness check, which tests whether the container can serve traffic.
     pub readiness: Option<HealthCheck>,
 }
 
-/// One of the two checks that a container may have.
+/// The two kinds of check that a container can have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Check {
-    /// Whether it lives; one that does not is stopped.
+    /// Tests whether the container is alive. A container that fails it is stopped.
     Health,
-    /// Whether it takes traffic; one that does not stays.
+    /// Tests whether the container can serve traffic. A container that fails it keeps running.
     Readiness,
 }
 
 impl Checks {
-    /// One of them, where the container has it.
+    /// Returns the check of the given kind, if the container has one.
     #[must_use]
     pub fn of(&self, check: Check) -> Option<&HealthCheck> {
         match check {

@@ -1,7 +1,8 @@
-//! How a node is told of one kind of thing: a whole set at the beginning of a session, then what changed.
+//! Synchronizes a set of items to a node: the full set at the start of a session, then deltas.
 //!
-//! What is told is a pure function of the state. The dispatcher remembers what it sent, and sends what leads from there to what is wanted
-//! now; the agent gathers the pieces and does the same to its own set. Who keeps it there, and whether on a disk, is each keeper's business.
+//! The desired set is a pure function of the replicated state. The dispatcher remembers the set
+//! that it last sent and sends the difference. The agent reassembles the chunks and applies the
+//! result to its own copy. Each consumer decides whether to persist that copy.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,32 +10,33 @@ use std::sync::Arc;
 use itertools::{EitherOrBoth, Itertools as _};
 use serde::{Deserialize, Serialize};
 
-/// A thing that nodes are told of.
+/// An item that is synchronized to nodes.
 pub trait Delivered: Clone + Eq {
-    /// What it is found by.
+    /// The type that identifies an item.
     type Key: Copy + Ord;
 
-    /// Its key.
+    /// Returns the item's key.
     fn key(&self) -> Self::Key;
 
-    /// Takes in what came with the same key right behind it: the next part of a thing that is too large for one message.
+    /// Merges the next chunk of an item that was too large for one message. Chunks of one item
+    /// arrive consecutively and have the same key.
     fn join(&mut self, part: &Self) {
         self.clone_from(part);
     }
 }
 
-/// What a node is to know, or has gathered.
+/// A set of items, indexed by key.
 pub type Items<T> = BTreeMap<<T as Delivered>::Key, Arc<T>>;
 
-/// Old set to new set. `full` replaces the whole set by `put`.
+/// An update that turns one set into another. If `full` is set, `put` replaces the whole set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound(serialize = "T: Serialize, T::Key: Serialize", deserialize = "T: Deserialize<'de>, T::Key: Deserialize<'de>"))]
 pub struct Delivery<T: Delivered> {
     /// Whether `put` is the whole set.
     pub full: bool,
-    /// New or changed things.
+    /// The added or changed items.
     pub put: Vec<Arc<T>>,
-    /// Things to forget.
+    /// The keys of the removed items.
     pub remove: Vec<T::Key>,
 }
 
@@ -45,13 +47,13 @@ impl<T: Delivered> Default for Delivery<T> {
 }
 
 impl<T: Delivered> Delivery<T> {
-    /// A whole set.
+    /// Creates an update that contains the full set.
     #[must_use]
     pub fn whole(wanted: &Items<T>) -> Self {
         Self { full: true, put: wanted.values().cloned().collect(), remove: Vec::new() }
     }
 
-    /// What takes the set `sent` to the set `wanted`.
+    /// Computes the update that turns `sent` into `wanted`.
     #[must_use]
     pub fn between(sent: &Items<T>, wanted: &Items<T>) -> Self {
         let mut delivery = Self::default();
@@ -65,7 +67,8 @@ impl<T: Delivered> Delivery<T> {
         delivery
     }
 
-    /// What to send next in a session that was sent `sent`. The first is a whole set, even when it is empty.
+    /// Returns the next update of a session and records `wanted` in `sent`. The first update is a
+    /// full set, even if that set is empty.
     #[must_use]
     pub fn next(sent: &mut Option<Items<T>>, wanted: Items<T>) -> Self {
         let next = sent.as_ref().map_or_else(|| Self::whole(&wanted), |sent| Self::between(sent, &wanted));
@@ -73,13 +76,14 @@ impl<T: Delivered> Delivery<T> {
         next
     }
 
-    /// Whether it says nothing. An empty set that is whole says a lot.
+    /// Returns whether the update changes nothing. A full update is never empty, because it clears
+    /// the set.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         !self.full && self.put.is_empty() && self.remove.is_empty()
     }
 
-    /// Takes in a further piece. The whole delivery, when no more are to come.
+    /// Adds a chunk, and returns the complete update if `more` is false.
     pub fn gather(&mut self, piece: Self, more: bool) -> Option<Self> {
         self.full |= piece.full;
         self.remove.extend(piece.remove);
@@ -92,7 +96,7 @@ impl<T: Delivered> Delivery<T> {
         (!more).then(|| std::mem::take(self))
     }
 
-    /// Does to a set what it says.
+    /// Applies the update to `items`.
     pub fn apply(&self, items: &mut Items<T>) {
         if self.full {
             items.clear();
@@ -107,7 +111,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// A thing and what it says.
+    /// A key and its value.
     type Fact = (u8, u8);
 
     impl Delivered for Fact {
@@ -125,13 +129,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_sent_leads_from_any_set_to_any_other(old in items(), new in items(), cut: prop::sample::Index) {
+        fn an_update_turns_any_set_into_any_other(old in items(), new in items(), cut: prop::sample::Index) {
             let step = Delivery::between(&old, &new);
             let mut set = old.clone();
             step.apply(&mut set);
             prop_assert_eq!(&set, &new);
             prop_assert!(Delivery::between(&set, &new).is_empty());
-            // Nothing is told that was known, and nothing both ways.
+            // Unchanged items are not sent, and no key is both added and removed.
             prop_assert!(step.put.iter().all(|fact| old.get(&fact.0) != Some(fact) && !step.remove.contains(&fact.0)));
             prop_assert!(step.remove.iter().all(|key| old.contains_key(key)));
 

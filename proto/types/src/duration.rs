@@ -1,11 +1,12 @@
-//! Durations as people write them for docker: on the command line and in Dockerfiles.
+//! Parsing of durations in Docker's syntax, as used on the command line and in Dockerfiles.
 
 use std::time::Duration;
 
-/// `10s`, `1m30s`, `500ms`, `1.5h`; a bare `0` too. Docker's units only: months and years are nobody's restart delay.
+/// Parses a duration such as `10s`, `1m30s`, `500ms`, `1.5h` or `0`. Only Docker's units are
+/// accepted, so hours are the largest unit.
 ///
 /// # Errors
-/// How it should be written.
+/// Returns a message that shows the expected syntax.
 pub fn parse(text: &str) -> Result<Duration, String> {
     if text == "0" {
         return Ok(Duration::ZERO);

@@ -1,5 +1,8 @@
-//! From which state something was made. Certificates and the list of managers say it: so the newer of two is known without a clock, also
-//! after a recovery from an older state, which counts the incarnation up.
+//! Versions of the replicated state that stay ordered across recoveries.
+//!
+//! Node certificates and the manager list carry the state version from which they were created. The
+//! newer of two can then be determined without a clock, even after recovery from an older state,
+//! because a recovery increases the incarnation.
 
 use std::collections::BTreeSet;
 
@@ -7,27 +10,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::{NodeId, Version};
 
-/// A state of the cluster, as a number that only grows.
+/// A monotonically increasing version of the replicated state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct Edition {
-    /// The cluster's count of recoveries.
+    /// The cluster's incarnation, which increases with each recovery.
     pub incarnation: u64,
-    /// The log index of its last entry.
+    /// The index of the last applied log entry.
     pub index: Version,
 }
 
-/// The nodes that are managers, as a leader told.
+/// The list of managers, as received from a leader.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct KnownManagers {
-    /// Of which state that is true.
+    /// The state version from which the list was taken.
     pub edition: Edition,
-    /// They.
+    /// The managers' node ids.
     pub nodes: BTreeSet<NodeId>,
 }
 
 impl KnownManagers {
-    /// Whether a node whose certificate says manager is one, as far as is known. `certificate` is the state that it was made from: who was
-    /// removed or demoted gets no newer one, and who became a manager since has one.
+    /// Returns whether a node that presents a manager certificate is still a manager according to
+    /// this list. `certificate` is the state version in that certificate. A removed or demoted node
+    /// cannot get one that is newer than the list, and a node promoted later always has one.
     #[must_use]
     pub fn has(&self, node: NodeId, certificate: Edition) -> bool {
         self.nodes.contains(&node) || certificate > self.edition
@@ -44,8 +48,8 @@ mod tests {
         let (listed, other) = (NodeId::from_bits(1), NodeId::from_bits(2));
         let known = KnownManagers { edition: edition(1, 50), nodes: [listed].into() };
         assert!(known.has(listed, edition(1, 3)));
-        assert!(!known.has(other, edition(1, 50)), "it was a manager and is none now");
+        assert!(!known.has(other, edition(1, 50)), "the node is no longer a manager");
         assert!(known.has(other, edition(1, 51)) && known.has(other, edition(2, 0)));
-        assert!(KnownManagers::default().has(other, edition(1, 0)), "nobody was told yet");
+        assert!(KnownManagers::default().has(other, edition(1, 0)), "no list has been received yet");
     }
 }

@@ -1,10 +1,13 @@
-//! What a step makes of its object when it is accepted. Apply calls it once its checks have passed, and the pass's draft to see what comes
-//! of its own plan, so that both see the same. Whether a step is accepted is for `cluster-state`.
+//! The effect of an accepted step on its object.
+//!
+//! The state machine calls these functions after it has validated a step. A planning pass calls
+//! them on its draft to preview its own plan, so both compute the same result. `cluster-state`
+//! decides whether a step is accepted.
 
 use crate::{DesiredState, Node, NodeStep, Service, ServiceStep, Task, TaskState, TaskStatus, TaskStep, Timestamp, Version};
 
 impl TaskStep {
-    /// Changes the task, at the time and log index of the entry.
+    /// Applies the step to `task`. `at` and `index` are the timestamp and index of the log entry.
     pub fn take_effect(&self, task: &mut Task, at: Timestamp, index: Version) {
         let status = |state, message: &str| TaskStatus { state, at, message: message.to_owned(), ..TaskStatus::default() };
         match self {
@@ -14,7 +17,7 @@ impl TaskStep {
                 task.generic.clone_from(generic);
                 task.status = status(TaskState::Assigned, "has a node");
             }
-            // The time stays when the words do: the same explanation twice is no change.
+            // Repeating the same explanation changes nothing, not even the timestamp.
             Self::Explain(error) if task.status.state == TaskState::Pending && task.status.error.as_ref() == Some(error) => {}
             Self::Explain(error) => {
                 task.status = TaskStatus { error: Some(error.clone()), ..status(TaskState::Pending, "waits for a node") };
@@ -42,7 +45,7 @@ fn desire(task: &mut Task, desired: DesiredState) {
     task.desired = desired;
 }
 
-/// A task that ended stays as it ended.
+/// Records a reported status. The status of a task in a terminal state is not overwritten.
 fn report(task: &mut Task, status: &TaskStatus, at: Timestamp, index: Version) {
     if task.status.state.is_terminal() && task.status.state == status.state {
         return;
@@ -57,7 +60,7 @@ fn report(task: &mut Task, status: &TaskStatus, at: Timestamp, index: Version) {
 }
 
 impl NodeStep {
-    /// Changes the node.
+    /// Applies the step to `node`.
     pub fn take_effect(&self, node: &mut Node) {
         match self {
             Self::Describe(description) => node.description = description.clone(),
@@ -70,7 +73,8 @@ impl NodeStep {
 }
 
 impl ServiceStep {
-    /// Changes the service, but for what makes a revision and for what users tell an update: those go by specs and states that apply alone knows.
+    /// Applies the step to `service`. Steps that create a revision or control an update are ignored
+    /// here, because they depend on data that only the state machine has.
     pub fn take_effect(&self, service: &mut Service) {
         match self {
             Self::Update(status) => service.update = Some(status.clone()),

@@ -1,33 +1,34 @@
-//! Events: what one applied entry did, in order. Watchers and the leader loop live on them.
+//! State events, which list the changes that an applied log entry made. They drive watchers and the
+//! leader loop.
 
 use crate::{Object, Version};
 
-/// What happened to an object.
+/// The kind of change to an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum EventKind {
-    /// It is new.
+    /// The object was created.
     Created,
-    /// It changed.
+    /// The object was updated.
     Updated,
-    /// It is gone.
+    /// The object was removed.
     Removed,
 }
 
-/// One object changed at one log index.
+/// A change to one object at one log index.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
     /// Log index of the entry.
     pub index: Version,
-    /// What happened.
+    /// The kind of change.
     pub kind: EventKind,
-    /// The object after it; when removed, the last it was.
+    /// The object after the change, or its last state if it was removed.
     pub object: Object,
-    /// The object before it; none when created.
+    /// The object before the change, or `None` if it was created.
     pub before: Option<Object>,
 }
 
 impl Event {
-    /// The object as it is now; none when it is gone.
+    /// Returns the object after the change, or `None` if it was removed.
     #[must_use]
     pub fn after(&self) -> Option<&Object> {
         (self.kind != EventKind::Removed).then_some(&self.object)

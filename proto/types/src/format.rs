@@ -1,5 +1,8 @@
-//! Which stored words a build knows. A word that older builds cannot read gets the next number; nothing of it is written before every node
-//! has said that it knows it. So two builds can share a cluster, and what is new waits for the last host of an upgrade.
+//! Versions of the stored data format.
+//!
+//! Each feature whose data older binaries cannot read gets the next format version. No data in that
+//! format is written until every node has reported that it supports the format. Two releases can
+//! therefore run in one cluster, and new features become available once the last host is upgraded.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,49 +11,50 @@ use crate::{
     ServiceStep, TaskStep,
 };
 
-/// The newest words that a build knows, or that something is written in.
+/// The newest format that a binary supports, or the format that some data requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Format(pub u32);
 
 impl Format {
-    /// All that there was before builds said what they know.
+    /// The features that existed before format versions were introduced.
     pub const FIRST: Self = Self(0);
     /// Named objects.
     pub const NAMED: Self = Self(1);
-    /// Containers with a terminal or an input.
+    /// Containers with a terminal or an open stdin.
     pub const ATTACHED: Self = Self(2);
     /// Secrets, configs and dependencies.
     pub const VALUES: Self = Self(3);
-    /// Managers that seal their disks.
+    /// Encryption at rest on managers.
     pub const SEALED: Self = Self(4);
     /// Volumes.
     pub const VOLUMES: Self = Self(5);
-    /// Volumes that begin with files of a stack, and empty configs.
+    /// Volumes that are seeded with files from a stack, and empty configs.
     pub const FILLED: Self = Self(6);
-    /// Containers that are open to their hosts, whose output goes elsewhere, or whose ports are open at one address.
+    /// Containers with host access, log drivers, or ports published on a specific address.
     pub const OPTIONS: Self = Self(7);
-    /// Volumes that move to another node.
+    /// Volume migration between nodes.
     pub const MOVES: Self = Self(8);
-    /// Containers that share another one's network, and services that ask for an address.
+    /// Sidecars that share another container's network, and services with a static address.
     pub const NETWORKS: Self = Self(9);
-    /// Images that the cluster keeps.
+    /// Images stored in the cluster.
     pub const IMAGES: Self = Self(10);
-    /// Images that came from outside, and who the cluster is there.
+    /// Images mirrored from external registries, and the credentials for those registries.
     pub const ORIGINS: Self = Self(11);
-    /// Routes, their certificates, and canaries that are judged by their requests.
+    /// Routes, their certificates, and canary analysis.
     pub const ROUTES: Self = Self(12);
-    /// Blocks of networks that are lent to nodes.
+    /// Address blocks that are leased to nodes.
     pub const LOANS: Self = Self(13);
-    /// Names in such blocks.
+    /// DNS names in leased address blocks.
     pub const LENT_NAMES: Self = Self(14);
-    /// The node timeout of a cluster, the platforms of images, and logins with a token server or a credential helper. Nodes that know it also
-    /// hand the data of running containers to new anonymous volumes.
+    /// The cluster's node timeout, image platforms, and registry credentials with a token server or
+    /// credential helper. Nodes that support this format also transfer the data of running
+    /// containers to new anonymous volumes.
     pub const SERVERS: Self = Self(15);
-    /// What this build knows.
+    /// The newest format that this binary supports.
     pub const NEWEST: Self = Self::SERVERS;
 
-    /// Whether all builds know it.
+    /// Returns whether this is the format that all binaries support.
     #[must_use]
     pub fn is_first(&self) -> bool {
         *self == Self::FIRST
@@ -58,7 +62,7 @@ impl Format {
 }
 
 impl Change {
-    /// What a node must know to read it.
+    /// Returns the format that a node must support to read this change.
     #[must_use]
     pub fn format(&self) -> Format {
         match self {
@@ -66,7 +70,7 @@ impl Change {
             Self::Remove { key: ObjectKey::Named(_), .. } => Format::NAMED,
             Self::Named(_, NamedStep::Move(_)) => Format::MOVES,
             Self::Named(_, NamedStep::Place(_)) | Self::Task(_, TaskStep::Volumes(_)) => Format::VOLUMES,
-            // Older builds send no empty content to nodes.
+            // Older binaries do not send empty contents to nodes.
             Self::Named(_, NamedStep::Write { data, .. }) if data.bytes().is_empty() => Format::FILLED,
             Self::Named(..) | Self::Service(_, ServiceStep::Renew { .. }) => Format::VALUES,
             Self::Task(_, TaskStep::Beside(_)) => Format::NETWORKS,
@@ -80,7 +84,7 @@ impl Change {
 }
 
 impl Object {
-    /// What a node must know to read it.
+    /// Returns the format that a node must support to read this object.
     #[must_use]
     pub fn format(&self) -> Format {
         match self {
@@ -94,7 +98,7 @@ impl Object {
 }
 
 impl Network {
-    /// What a node must know to read it.
+    /// Returns the format that a node must support to read this network.
     #[must_use]
     pub fn format(&self) -> Format {
         match (self.names.is_empty(), self.loans().next()) {
@@ -106,7 +110,7 @@ impl Network {
 }
 
 impl Named {
-    /// What a node must know to read it.
+    /// Returns the format that a node must support to read this object.
     #[must_use]
     pub fn format(&self) -> Format {
         match &self.content {
@@ -124,7 +128,8 @@ impl Named {
 }
 
 impl Cluster {
-    /// What a node must know to read it. From then on no older build can be a manager, so none is left that could not read a sealed disk.
+    /// Returns the format that a node must support to read this object. Once encryption is recorded
+    /// here, an older binary cannot be a manager, so every manager can read encrypted data.
     #[must_use]
     pub fn format(&self) -> Format {
         match (self.node_timeout, &self.sealing) {
@@ -136,7 +141,7 @@ impl Cluster {
 }
 
 impl ServiceSpec {
-    /// What a node must know to read it and to run its tasks.
+    /// Returns the format that a node must support to read this spec and run its tasks.
     #[must_use]
     pub fn format(&self) -> Format {
         let container = &self.task.container;
@@ -157,7 +162,7 @@ impl ServiceSpec {
 }
 
 impl Node {
-    /// Whether its build can read what is written in a format.
+    /// Returns whether the node's binary can read data in `format`.
     #[must_use]
     pub fn knows(&self, format: Format) -> bool {
         self.description.format >= format

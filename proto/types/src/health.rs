@@ -1,64 +1,68 @@
-//! Health checks: what a user asks for, what an image brings, and what a node says of a container's health.
+//! Health check configuration and results.
 //!
-//! Fields and defaults are Docker's, so that images and habits keep working. Running the checks is the node's business.
+//! The fields and defaults are the same as in Docker, so existing images and commands keep working.
+//! Nodes run the checks.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// How a container is asked.
+/// The command that a health check runs.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum HealthTest {
-    /// As the image says; no check when it says nothing.
+    /// Uses the image's command. If the image has none, there is no check.
     #[default]
     Inherit,
-    /// No check, whatever the image says.
+    /// Disables the check, even if the image defines one.
     None,
     /// A program with its arguments.
     Cmd(Vec<String>),
-    /// A line for `/bin/sh -c`.
+    /// A command line for `/bin/sh -c`.
     CmdShell(String),
 }
 
-/// A check as a user gives it: what is absent comes from the image, then from the defaults.
+/// A check as the user specified it. Unset fields are taken from the image, and then from the
+/// defaults.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HealthSpec {
-    /// How to ask.
+    /// The command to run.
     pub test: HealthTest,
-    /// From the end of one probe to the start of the next.
+    /// The time from the end of one probe to the start of the next.
     pub interval: Option<Duration>,
-    /// A probe that takes longer has failed; all of its processes are killed.
+    /// The timeout of one probe. A probe that exceeds it fails, and all of its processes are
+    /// killed.
     pub timeout: Option<Duration>,
-    /// Failures in a row that make the container unhealthy.
+    /// The number of consecutive failures after which the container is unhealthy.
     pub retries: Option<u32>,
-    /// Failures within this time after the start do not count.
+    /// The period after startup in which failures are not counted.
     pub start_period: Option<Duration>,
     /// The interval until the first success or the end of the start period.
     pub start_interval: Option<Duration>,
 }
 
-/// A check with everything filled in.
+/// A check with all defaults resolved.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HealthCheck {
     /// Program and arguments, run inside the container.
     pub command: Vec<String>,
-    /// From the end of one probe to the start of the next.
+    /// The time from the end of one probe to the start of the next.
     pub interval: Duration,
-    /// A probe that takes longer has failed.
+    /// The timeout of one probe. A probe that exceeds it fails.
     pub timeout: Duration,
-    /// Failures in a row that make the container unhealthy; at least 1.
+    /// The number of consecutive failures after which the container is unhealthy. At least 1.
     pub retries: u32,
-    /// Failures within this time after the start do not count.
+    /// The period after startup in which failures are not counted.
     pub start_period: Duration,
     /// The interval until the first success or the end of the start period.
     pub start_interval: Duration,
 }
 
 impl HealthSpec {
-    /// The check that results over an image's own; none when there is nothing to run.
+    /// Merges this spec with the image's check and the defaults. Returns `None` if there is no
+    /// command to run.
     #[must_use]
     pub fn resolve(&self, image: Option<&Self>) -> Option<HealthCheck> {
         let empty = Self::default();
@@ -83,27 +87,28 @@ impl HealthSpec {
     }
 }
 
-/// What a check says of a container.
+/// The result of a container's health check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum HealthState {
     /// No probe has passed yet, and not enough have failed.
     #[default]
     Starting,
-    /// The last probe that counts passed.
+    /// The last counted probe passed.
     Healthy,
-    /// As many probes in a row failed as the check allows.
+    /// The number of consecutive failures reached the limit.
     Unhealthy,
 }
 
 /// A container's health, as its node reports it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct TaskHealth {
-    /// What the check says; healthy when there is only a readiness check.
+    /// The result of the health check. It is `Healthy` if the container has only a readiness check.
     pub state: HealthState,
-    /// Whether it takes traffic: false while a readiness check fails.
+    /// Whether the container receives traffic. It is false while the readiness check fails.
     pub ready: bool,
-    /// What the last probe that changed something printed, cut to `limits::PROBE_BYTES`.
+    /// The output of the last probe that changed the result, truncated to
+    /// `limits::MAX_PROBE_OUTPUT_BYTES`.
     pub output: String,
 }
 

@@ -1,7 +1,8 @@
-//! Typed ids: 128 random bits printed as 25 characters of base36, as in the Docker API.
+//! Typed ids: 128 random bits, formatted as 25 base36 characters as in the Docker API.
 //!
-//! A service id cannot be passed where a node id is wanted. Ids made inside decisions come from an [`IdStream`], so that the same view and
-//! seed give the same ids on every manager.
+//! The type parameter prevents passing a service id where a node id is expected. Planning code
+//! takes its ids from an [`IdStream`], so the same state and seed produce the same ids on every
+//! manager.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -11,10 +12,10 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Length of a printed id, in characters.
+/// The length of a formatted id, in characters.
 pub const ID_LENGTH: usize = 25;
 
-/// An id of the kind `K`. Small, `Copy`, ordered as its printed form is.
+/// The id of an object of kind `K`. Ids sort in the same order as their text form.
 pub struct Id<K> {
     bits: u128,
     kind: PhantomData<fn() -> K>,
@@ -37,7 +38,7 @@ pub enum RequestKind {}
 
 /// Id of a cluster.
 pub type ClusterId = Id<ClusterKind>;
-/// Id of a node: the common name of its certificate.
+/// Id of a node. It is the common name in the node's certificate.
 pub type NodeId = Id<NodeKind>;
 /// Id of a service.
 pub type ServiceId = Id<ServiceKind>;
@@ -45,32 +46,33 @@ pub type ServiceId = Id<ServiceKind>;
 pub type NetworkId = Id<NetworkKind>;
 /// Id of a named object.
 pub type NamedId = Id<NamedKey>;
-/// Id of a task, and so of its container.
+/// Id of a task and of its container.
 pub type TaskId = Id<TaskKind>;
 /// Idempotency key of a proposal: a retried entry with the same key is applied once.
 pub type RequestId = Id<RequestKind>;
 
 impl<K> Id<K> {
-    /// An id from 128 bits, usually random ones.
+    /// Creates an id from 128 bits, which are usually random.
     #[must_use]
     pub const fn from_bits(bits: u128) -> Self {
         Self { bits, kind: PhantomData }
     }
 
-    /// The 128 bits of the id.
+    /// Returns the 128 bits of the id.
     #[must_use]
     pub const fn bits(self) -> u128 {
         self.bits
     }
 
-    /// The ids whose printed form starts with `prefix`: 1 to 25 characters of base36. None when no id can.
+    /// Returns the range of ids whose text starts with `prefix`, which must be 1 to 25 base36
+    /// characters. Returns `None` if no id can match.
     #[must_use]
     pub fn with_prefix(prefix: &str) -> Option<std::ops::RangeInclusive<Self>> {
         let plain = |c: char| c.is_ascii_digit() || c.is_ascii_lowercase();
         if prefix.is_empty() || prefix.len() > ID_LENGTH || !prefix.chars().all(plain) {
             return None;
         }
-        // `z` in the last places can be more than 128 bits hold: then the largest id ends the range.
+        // Padding with `z` can overflow 128 bits. In that case the range ends at the largest id.
         let digit = |bits: u128, value: u32| bits.checked_mul(36)?.checked_add(u128::from(value));
         let digits = || prefix.chars().filter_map(|c| c.to_digit(36));
         let missing = ID_LENGTH - prefix.len();
@@ -79,13 +81,14 @@ impl<K> Id<K> {
         Some(Self::from_bits(first)..=Self::from_bits(last))
     }
 
-    /// The first 12 characters: what tables show.
+    /// Returns the first 12 characters, as shown in tables.
     #[must_use]
     pub fn short(self) -> String {
         self.to_string()[..12].to_owned()
     }
 
-    /// Whether a text is this id, whole or cut no shorter than [`Id::short`]: less may be the name of something else.
+    /// Returns whether `text` is this id or a prefix that is at least as long as [`Id::short`]. A
+    /// shorter prefix could be the name of another object.
     #[must_use]
     pub fn is_written(self, text: &str) -> bool {
         let whole = self.to_string();
@@ -98,7 +101,7 @@ impl<K> fmt::Display for Id<K> {
         let mut digits = [b'0'; ID_LENGTH];
         let mut rest = self.bits;
         for digit in digits.iter_mut().rev() {
-            // The remainder is below 36, so it always has a digit.
+            // The remainder is below 36, so the index is in bounds.
             *digit = b"0123456789abcdefghijklmnopqrstuvwxyz"[(rest % 36) as usize];
             rest /= 36;
         }
@@ -106,9 +109,9 @@ impl<K> fmt::Display for Id<K> {
     }
 }
 
-/// Why a text is not an id.
+/// An error from parsing an id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is not an id: 25 characters of 0-9 and a-z are expected")]
+#[error("`{0}` is not a valid id: expected 25 characters from 0-9 and a-z")]
 pub struct InvalidId(pub String);
 
 impl<K> FromStr for Id<K> {
@@ -176,21 +179,21 @@ impl<'de, K> Deserialize<'de> for Id<K> {
     }
 }
 
-/// The two halves of 128 bits.
-#[expect(clippy::cast_possible_truncation, reason = "the cut is what is wanted")]
+/// Splits 128 bits into the high and low halves.
+#[expect(clippy::cast_possible_truncation, reason = "the truncation is intended")]
 const fn words(bits: u128) -> (u64, u64) {
     ((bits >> 64) as u64, bits as u64)
 }
 
-/// A deterministic stream of ids (`SplitMix64`): the same seed gives the same ids. Decisions take one for each (log index, service), so that
-/// one service more does not renumber the tasks of another.
+/// A deterministic id generator (`SplitMix64`). Planning code uses one stream per log index and
+/// service, so that adding a service does not change the task ids of another.
 #[derive(Debug, Clone)]
 pub struct IdStream {
     state: u64,
 }
 
 impl IdStream {
-    /// A stream for a log index and a salt such as a service id.
+    /// Creates a stream from a seed, such as a log index, and a salt, such as a service id.
     #[must_use]
     pub fn new(seed: u64, salt: u128) -> Self {
         let mut stream = Self { state: seed };
@@ -200,7 +203,7 @@ impl IdStream {
         stream
     }
 
-    /// The next 64 bits.
+    /// Returns the next 64 bits.
     pub fn word(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut mixed = self.state;
@@ -209,7 +212,7 @@ impl IdStream {
         mixed ^ (mixed >> 31)
     }
 
-    /// The next id.
+    /// Returns the next id.
     pub fn next_id<K>(&mut self) -> Id<K> {
         Id::from_bits((u128::from(self.word()) << 64) | u128::from(self.word()))
     }

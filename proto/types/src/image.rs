@@ -1,19 +1,20 @@
-//! Image references: `nginx`, `shop/web:1.9`, `localhost:5000/web@sha256:…`, normalised as docker does.
+//! Image references such as `nginx`, `shop/web:1.9` and `localhost:5000/web@sha256:…`, normalized
+//! as in Docker.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// The registry that a reference without one means.
+/// The registry of a reference that does not name one.
 pub const DEFAULT_REGISTRY: &str = "docker.io";
 
-/// A parsed reference. Prints in its full form.
+/// A parsed image reference. It is displayed in its fully qualified form.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ImageRef {
     /// Registry host, with its port when given.
     pub registry: String,
-    /// Repository path, lower case; official images have `library/` in front.
+    /// The repository path, in lower case. Official images have the prefix `library/`.
     pub repository: String,
     /// Tag; `latest` when neither tag nor digest was given.
     pub tag: Option<String>,
@@ -21,18 +22,18 @@ pub struct ImageRef {
     pub digest: Option<String>,
 }
 
-/// Why a text is not an image reference.
+/// An error from parsing an image reference.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{text}` is no image reference: {reason}")]
+#[error("invalid image reference `{text}`: {reason}")]
 pub struct InvalidImageRef {
-    /// What was given.
+    /// The input.
     pub text: String,
-    /// What is wrong with it.
+    /// The reason that the input is invalid.
     pub reason: &'static str,
 }
 
 impl ImageRef {
-    /// The short form that users type: without `docker.io/library/`, with the tag or digest.
+    /// Returns the short form, without `docker.io/library/` but with the tag or digest.
     #[must_use]
     pub fn familiar(&self) -> String {
         let full = self.to_string();
@@ -61,7 +62,7 @@ impl FromStr for ImageRef {
         let refuse = |reason| InvalidImageRef { text: text.chars().take(256).collect(), reason };
         let (name, digest) = match text.split_once('@') {
             Some((name, digest)) if is_digest(digest) => (name, Some(digest.to_owned())),
-            Some(_) => return Err(refuse("the digest must be sha256: and 64 hexadecimal digits")),
+            Some(_) => return Err(refuse("the digest must be sha256: followed by 64 hexadecimal digits")),
             None => (text, None),
         };
         let (name, tag) = match name.rsplit_once(':') {
@@ -69,7 +70,7 @@ impl FromStr for ImageRef {
             _ => (name, None),
         };
         if tag.as_deref().is_some_and(|tag| !is_tag(tag)) {
-            return Err(refuse("the tag may have 128 letters, digits and . _ - only"));
+            return Err(refuse("the tag must be 1 to 128 letters, digits and . _ -, and must not start with . or -"));
         }
         let (registry, path) = match name.split_once('/') {
             Some(("index.docker.io", path)) => (DEFAULT_REGISTRY, path),
@@ -78,23 +79,25 @@ impl FromStr for ImageRef {
         };
         let path = if registry == DEFAULT_REGISTRY && !path.contains('/') { format!("library/{path}") } else { path.to_owned() };
         if !path.split('/').all(is_component) || path.len() > 255 {
-            return Err(refuse("the repository must be lower-case letters, digits and single . _ - between them"));
+            return Err(refuse("the repository must consist of lower-case letters and digits, separated by . _ or -"));
         }
         if !is_host(registry) {
-            return Err(refuse("the registry is not a host name with an optional port"));
+            return Err(refuse("the registry must be a host name with an optional port"));
         }
         let tag = if tag.is_none() && digest.is_none() { Some("latest".to_owned()) } else { tag };
         Ok(Self { registry: registry.to_owned(), repository: path, tag, digest })
     }
 }
 
-/// Whether a text is a digest that may be used as a file name after its colon: `sha256:` and 64 lower-case hexadecimal digits.
+/// Returns whether `text` is `sha256:` followed by 64 lower-case hexadecimal digits. The digits of
+/// such a digest are safe to use as a file name.
 #[must_use]
 pub fn is_digest(text: &str) -> bool {
     text.strip_prefix("sha256:").is_some_and(|hex| hex.len() == 64 && hex.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f')))
 }
 
-/// A reference as people know it: a tag that is pinned to a digest without the digest. One by digest alone stays as it is.
+/// Removes the digest from a reference that has both a tag and a digest. A reference without a tag
+/// is returned unchanged.
 #[must_use]
 pub fn without_pin(reference: &str) -> &str {
     let tagged = |name: &str| name.rsplit('/').next().is_some_and(|last| last.contains(':'));

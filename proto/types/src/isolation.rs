@@ -1,100 +1,105 @@
-//! What a container is given of its host beyond what every container has. Each of it weakens what keeps the two apart, so it is the
-//! operator's to give (`manager/decide/src/reach.rs`), and `inspect` shows it.
+//! Options that give a container more access to its host than the default.
+//!
+//! Each option weakens isolation, so only operators may set it (`cluster-decide` enforces this),
+//! and `inspect` shows it.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-/// How far a container is open to its host; by default not at all.
+/// A container's exceptions to isolation from its host. By default there are none.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Isolation {
-    /// All capabilities and devices, no filter of system calls, nothing hidden: root in it is root of the host.
+    /// Grants all capabilities and devices, and disables seccomp and path masking. Root in such a
+    /// container is root on the host.
     pub privileged: bool,
-    /// Devices of the host.
+    /// The host devices to expose.
     pub devices: Vec<DeviceMount>,
-    /// Further devices that it may use once it has made nodes of them, as the kernel writes them: `c 189:* rmw`.
+    /// Rules that allow additional devices, in the kernel's syntax, such as `c 189:* rmw`. The
+    /// container must create the device nodes itself.
     pub device_rules: Vec<String>,
-    /// What it has in common with its host. The network is [`crate::NetworkMode`]'s.
+    /// The namespaces shared with the host. The network namespace is set by [`crate::NetworkMode`].
     pub shares: BTreeSet<Shared>,
-    /// Protections that it goes without.
+    /// The protections that are disabled.
     pub without: BTreeSet<Guard>,
 }
 
 impl Isolation {
-    /// Whether it is as that of every container.
+    /// Returns whether the container is fully isolated, which is the default.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Whether something is the host's own.
+    /// Returns whether the container uses the given host namespace.
     #[must_use]
     pub fn has(&self, shared: Shared) -> bool {
         self.shares.contains(&shared)
     }
 
-    /// Whether a protection is there.
+    /// Returns whether the given protection is enabled.
     #[must_use]
     pub fn keeps(&self, guard: Guard) -> bool {
         !self.privileged && !self.without.contains(&guard)
     }
 }
 
-/// A device of the host in a container.
+/// A host device that is exposed in a container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DeviceMount {
-    /// Its path on the host, or that of a folder with devices; or its CDI name, such as `vendor.com/gpu=0`.
+    /// The host path of a device or of a directory of devices, or a CDI name such as
+    /// `vendor.com/gpu=0`.
     pub source: String,
-    /// Its path in the container, below `/dev`.
+    /// The path in the container, under `/dev`.
     pub target: String,
-    /// What may be done with it: some of `r`, `w` and `m` (make a node of it).
+    /// The permissions: any combination of `r` (read), `w` (write) and `m` (mknod).
     pub access: String,
 }
 
-/// What a container may have in common with its host.
+/// A host namespace that a container can share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Shared {
-    /// It sees all processes, and may send signals to them.
+    /// The PID namespace. The container can see and signal all processes.
     Pid,
-    /// Shared memory, semaphores and queues.
+    /// The IPC namespace: shared memory, semaphores and message queues.
     Ipc,
-    /// The host name.
+    /// The UTS namespace, which holds the host name.
     Uts,
-    /// It sees the control groups of all.
+    /// The cgroup namespace. The container can see all cgroups.
     Cgroup,
 }
 
 impl Shared {
-    /// All of them.
+    /// All namespaces.
     pub const ALL: [Self; 4] = [Self::Pid, Self::Ipc, Self::Uts, Self::Cgroup];
 
-    /// What it is, for people.
+    /// Describes what the namespace gives access to, for use in messages.
     #[must_use]
     pub fn words(self) -> &'static str {
         match self {
             Self::Pid => "the processes of its host",
             Self::Ipc => "the shared memory of its host",
             Self::Uts => "the name of its host",
-            Self::Cgroup => "the control groups of its host",
+            Self::Cgroup => "the cgroups of its host",
         }
     }
 }
 
-/// A protection that a container can go without.
+/// A protection that can be disabled for a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Guard {
-    /// The filter of system calls.
+    /// The seccomp system call filter.
     Seccomp,
-    /// The parts of `/proc` and `/sys` that are hidden or cannot be written.
+    /// The masked and read-only paths in `/proc` and `/sys`.
     Paths,
 }
 
 impl Guard {
-    /// What is missing without it, for people.
+    /// Describes what a container can access without this protection, for use in messages.
     #[must_use]
     pub fn words(self) -> &'static str {
         match self {
@@ -104,21 +109,21 @@ impl Guard {
     }
 }
 
-/// A rule of the devices controller: which devices, and what may be done with them.
+/// A rule for the devices cgroup controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DeviceRule<'a> {
-    /// `c`, `b`, or `a` for both.
+    /// The device type: `c` (character), `b` (block) or `a` (both).
     pub kind: char,
-    /// Major number; none is any.
+    /// The major number, or `None` to match any.
     pub major: Option<u32>,
-    /// Minor number; none is any.
+    /// The minor number, or `None` to match any.
     pub minor: Option<u32>,
-    /// Some of `r`, `w` and `m`.
+    /// The permissions: any combination of `r`, `w` and `m`.
     pub access: &'a str,
 }
 
 impl<'a> DeviceRule<'a> {
-    /// Reads `c 189:* rmw`.
+    /// Parses a rule such as `c 189:* rmw`.
     #[must_use]
     pub fn parse(text: &'a str) -> Option<Self> {
         let mut words = text.split_ascii_whitespace();
@@ -133,18 +138,18 @@ impl<'a> DeviceRule<'a> {
 /// Docker's `--security-opt`, in either of its forms: `seccomp=unconfined`, `seccomp:unconfined`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SecurityOption {
-    /// Whether processes are kept from gaining privileges.
+    /// Sets whether processes are prevented from gaining privileges.
     NoNewPrivileges(bool),
-    /// Whether a protection is to be there.
+    /// Enables or disables a protection.
     Guard(Guard, bool),
-    /// It asks for what is so in each container.
+    /// Requests behavior that every container already has.
     Usual,
-    /// It asks for a protection that there is not.
+    /// Requests a protection that is not implemented.
     Missing,
 }
 
 impl SecurityOption {
-    /// Reads it. None when it is not known, or names a profile of one's own.
+    /// Parses an option. Returns `None` if it is unknown or names a custom profile.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (name, value) = text.split_once(['=', ':']).unwrap_or((text, ""));
@@ -154,7 +159,7 @@ impl SecurityOption {
             ("seccomp", "unconfined") => Self::Guard(Guard::Seccomp, false),
             ("seccomp", "builtin") => Self::Guard(Guard::Seccomp, true),
             ("systempaths", "unconfined") => Self::Guard(Guard::Paths, false),
-            // Neither AppArmor nor SELinux hold containers here.
+            // Containers are not confined by AppArmor or SELinux.
             ("apparmor", "unconfined") | ("label", "disable") => Self::Usual,
             ("apparmor" | "label", _) => Self::Missing,
             _ => return None,
@@ -162,7 +167,8 @@ impl SecurityOption {
     }
 }
 
-/// Whether a text says what may be done with a device: some of `r`, `w` and `m`, each once.
+/// Returns whether `text` is a valid set of device permissions: one or more of `r`, `w` and `m`,
+/// without repeats.
 #[must_use]
 pub fn is_access(text: &str) -> bool {
     let letters: BTreeSet<char> = text.chars().collect();

@@ -1,92 +1,98 @@
-//! Jobs: services whose tasks are to end, once or by the clock.
+//! Jobs: services whose tasks run to completion, either once or on a schedule.
 
 use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
 
-/// When a job runs by itself.
+/// The schedule of a recurring job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Schedule {
-    /// Five or six fields of cron; the sixth, in front, is seconds.
+    /// A cron expression with five fields, or six with seconds first.
     pub cron: String,
     /// Time zone by its IANA name, such as `Europe/Zurich`.
     pub time_zone: String,
-    /// What happens when it is due while its last run goes on.
+    /// The action to take if a run is due while the previous run is still active.
     pub overlap: Overlap,
 }
 
-/// What happens when a scheduled job is due while its last run goes on. Kubernetes' concurrency policies.
+/// The action to take if a scheduled run is due while the previous run is still active. This
+/// corresponds to `concurrencyPolicy` in Kubernetes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Overlap {
-    /// The new run is left out.
+    /// Skips the new run.
     #[default]
     Forbid,
-    /// The last run is stopped.
+    /// Stops the previous run.
     Replace,
 }
 
-/// How a job goes. Written by the orchestrator.
+/// The status of a job. Written by the orchestrator.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JobStatus {
-    /// Counts its runs: a task belongs to one of them. 0 before the first of a scheduled job.
+    /// The number of the current run. Each task belongs to one run. It is 0 until a scheduled job
+    /// first runs.
     pub iteration: u64,
-    /// When the current run began.
+    /// The start time of the current run.
     pub started: Timestamp,
-    /// When it ended.
+    /// The end time of the current run.
     pub ended: Option<Timestamp>,
-    /// The spec version that was judged last: another one may begin the next run.
+    /// The last spec version that was evaluated. A different version may start a new run.
     pub cause: u64,
-    /// When the schedule begins the next run.
+    /// The time of the next scheduled run.
     pub next: Option<Timestamp>,
-    /// Runs before the current one, the newest last, at most `limits::JOB_RUNS`.
+    /// Previous runs, oldest first, up to `limits::JOB_RUN_HISTORY`.
     pub runs: Vec<JobRun>,
-    /// How many tasks the current run wants to complete; of a job on all nodes it follows the nodes until the run has ended.
+    /// The number of tasks that must complete in the current run. For a global job, it tracks the
+    /// set of nodes until the run ends.
     #[serde(default)]
     pub wanted: u64,
-    /// How many tasks completed, of those in the books. While the run goes on, tasks that completed and are not in `settled` come on top.
+    /// The number of completed tasks that have been recorded. While the run is active, this
+    /// excludes completed tasks whose slots are not yet in `settled`.
     #[serde(default)]
     pub completed: u64,
-    /// The books of a replicated job: slots that completed or failed for good in this run, and whose tasks need not be kept for that.
+    /// For a replicated job, the slots that have completed or permanently failed in this run. Their
+    /// tasks can be removed without losing that information.
     #[serde(default)]
     pub settled: SlotRanges,
 }
 
 impl JobStatus {
-    /// Whether a run goes on.
+    /// Returns whether a run is in progress.
     #[must_use]
     pub fn is_on(&self) -> bool {
         self.iteration > 0 && self.ended.is_none()
     }
 }
 
-/// One run of a job that is over.
+/// A finished run of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JobRun {
-    /// Which; 0 for one that was left out.
+    /// The run number, or 0 for a skipped run.
     pub iteration: u64,
-    /// When it began, or was to begin.
+    /// The actual or scheduled start time.
     pub started: Timestamp,
-    /// When it ended or was given up.
+    /// The time at which the run finished or was abandoned.
     pub ended: Timestamp,
-    /// Tasks that completed.
+    /// The number of tasks that completed.
     pub completed: u64,
-    /// Tasks that were to complete.
+    /// The number of tasks that had to complete.
     pub wanted: u64,
-    /// How it ended, in words: `completed`, `failed`, `replaced`, `left out`.
+    /// The result: `completed`, `failed`, `replaced` or `left out` (skipped).
     pub outcome: String,
 }
 
-/// A set of slots. As slots are taken in order, it is a few ranges, however many slots there are.
+/// A set of slot numbers, stored as ranges. Slots are used in order, so a few ranges suffice even
+/// for a large job.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SlotRanges(Vec<(u64, u64)>);
 
 impl SlotRanges {
-    /// Takes a slot in. Twice is once.
+    /// Adds a slot. Does nothing if it is already present.
     pub fn insert(&mut self, slot: u64) {
         let place = self.0.partition_point(|(_, last)| *last < slot);
         let meets = |range: Option<&(u64, u64)>| range.is_some_and(|(first, _)| *first <= slot.saturating_add(1));
@@ -102,19 +108,19 @@ impl SlotRanges {
         }
     }
 
-    /// Whether a slot is in it.
+    /// Returns whether the set contains `slot`.
     #[must_use]
     pub fn contains(&self, slot: u64) -> bool {
         self.range_at(slot).is_some()
     }
 
-    /// The first slot from `slot` on that is not in it.
+    /// Returns the first slot at or after `slot` that is not in the set.
     #[must_use]
     pub fn first_gap(&self, slot: u64) -> u64 {
         self.range_at(slot).map_or(slot, |(_, last)| last.saturating_add(1))
     }
 
-    /// How many slots it has up to and with `most`.
+    /// Returns the number of slots in the set up to and including `most`.
     #[must_use]
     pub fn count_to(&self, most: u64) -> u64 {
         self.0.iter().take_while(|(first, _)| *first <= most).map(|(first, last)| last.min(&most) - first + 1).sum()

@@ -1,8 +1,8 @@
-//! The words of the product.
+//! The data types that all crates share.
 //!
-//! Ids, times, specs, objects, task states, changes of the replicated state, events and assignments: plain data with its parsing and
-//! printing. It decides nothing and reaches nothing: no clock, no I/O, no async. Every other crate speaks in these types; the wire
-//! (`cluster-api`) converts to and from them at the edge.
+//! This crate defines ids, timestamps, specs, objects, task states, state changes, events and
+//! assignments, with their parsing and formatting. It is plain data: it has no policy, no clock, no
+//! I/O and no async code. `cluster-api` converts these types to and from protobuf messages.
 
 pub mod access;
 pub mod ahead;
@@ -100,7 +100,8 @@ pub use unlock::UnlockKey;
 pub use value::{NodeValue, Payload, Value, ValueKey, ValueKind, ValueMount, Values};
 pub use volume::{TaskVolumes, Volume, VolumeMount, VolumeMove, VolumeOptions, VolumeStep};
 
-/// Whether a planted bug is to show itself here: never, but for simulations that are built with the feature `bugs` (`bug.rs`).
+/// Evaluates to whether the named bug is planted in this thread. Only simulators are built with the
+/// `bugs` feature; see `bug.rs`.
 #[cfg(feature = "bugs")]
 #[macro_export]
 macro_rules! bug {
@@ -109,7 +110,7 @@ macro_rules! bug {
     };
 }
 
-/// Whether a planted bug is to show itself here: never.
+/// Evaluates to `false`, because no bug can be planted without the `bugs` feature.
 #[cfg(not(feature = "bugs"))]
 #[macro_export]
 macro_rules! bug {

@@ -1,60 +1,70 @@
-//! Limits on everything that comes from outside. One place, so that a reader finds them and a test can sit at their edge.
+//! Limits on all external input. They are kept in one place so that they are easy to find and to
+//! test at their boundaries.
 
 use std::time::Duration;
 
-/// Largest message on the wire, in bytes (design: no message over 1 MiB).
+/// The maximum size of a gRPC message.
 pub const MESSAGE_BYTES: usize = 1 << 20;
-/// Largest encoded spec, in bytes; refused before it is proposed (failures F5).
+/// The maximum size of an encoded spec. Larger specs are rejected before they are proposed.
 pub const SPEC_BYTES: usize = 512 << 10;
-/// Longest life of a node's certificate: a year.
+/// The maximum lifetime of a node certificate: one year.
 pub const CERTIFICATE_MAX: Duration = Duration::from_secs(366 * 86_400);
-/// Most changes in one log entry that plans and reports produce.
+/// The maximum number of changes that a plan or a batch of status reports puts in one log entry.
 pub const CHANGES_PER_ENTRY: usize = 2_000;
-/// Largest log entry, in bytes as it is written: it fits into one message to another manager, with its envelope, and holds the largest config.
+/// The maximum size of an encoded log entry. An entry and its envelope must fit in one message to
+/// another manager, and the largest config must fit in one entry.
 pub const ENTRY_BYTES: usize = MESSAGE_BYTES - (8 << 10);
-/// Longest name of a service, in characters (a DNS label).
+/// The maximum length of a service name, which is a DNS label.
 pub const NAME_CHARACTERS: usize = 63;
-/// Most replicas of one service.
+/// The maximum number of replicas of one service.
 pub const REPLICAS: u64 = 100_000;
-/// Finished tasks kept for each slot (swarm's task history limit).
+/// The number of finished tasks kept for each slot (Swarm's task history limit).
 pub const TASK_HISTORY: usize = 5;
-/// Most restarts that a policy can count (0 is no limit): as many ended tasks are kept for each slot.
+/// The maximum for a restart policy's `max_attempts`, where 0 means unlimited. Counting attempts
+/// requires keeping that many finished tasks per slot.
 pub const RESTART_ATTEMPTS: u64 = 100;
-/// Longest delay, window or grace period in a spec: a year. Adding one to a moment never overflows.
+/// The maximum delay, window or grace period in a spec: one year. Adding it to a timestamp never
+/// overflows.
 pub const DURATION_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-/// Largest memory limit or reservation, in bytes (64 TiB): all tasks of a service together still fit 64 bits.
+/// The maximum memory limit or reservation (64 TiB). The total over all tasks of a service still
+/// fits in 64 bits.
 pub const MEMORY_BYTES_MAX: u64 = 64 << 40;
-/// Largest CPU limit or reservation, in billionths of a CPU (10 000 CPUs).
+/// The maximum CPU limit or reservation, in billionths of a CPU (10,000 CPUs).
 pub const NANO_CPUS_MAX: u64 = 10_000 * 1_000_000_000;
-/// Most processes of a container: what the kernel can count.
+/// The maximum process limit of a container, which is the kernel's own limit.
 pub const PIDS_MAX: u64 = 1 << 22;
-/// Most processes and threads of a container whose spec names no limit: a fork bomb must not take its host (failures E14).
+/// The limit on processes and threads for a container whose spec sets none. It protects the host
+/// from fork bombs.
 pub const PIDS: u64 = 4_096;
-/// Smallest memory limit or reservation, in bytes (swarm: 4 MiB).
+/// The minimum memory limit or reservation (4 MiB, as in Swarm).
 pub const MEMORY_BYTES_MIN: u64 = 4 << 20;
-/// Smallest CPU limit or reservation, in billionths of a CPU (swarm: 0.001).
+/// The minimum CPU limit or reservation, in billionths of a CPU (0.001 CPUs, as in Swarm).
 pub const NANO_CPUS_MIN: u64 = 1_000_000;
-/// Most preferences, affinities, platforms and kinds of generic resources of one service, each.
+/// The maximum number of placement preferences in one service. The same limit applies to
+/// affinities, platforms and generic resource kinds.
 pub const PLACEMENT_TERMS: usize = 16;
-/// Most instances of one kind of generic resource that a task is given.
+/// The maximum number of instances of one generic resource kind per task.
 pub const GENERIC_COUNT: u64 = 256;
-/// Objects in one page of a list.
+/// The maximum number of objects in one page of a list.
 pub const PAGE_OBJECTS: usize = 500;
-/// Longest text kept of an error that a node reports, in bytes.
+/// The length to which an error reported by a node is truncated.
 pub const ERROR_BYTES: usize = 2_048;
-/// Specs kept of each service: as many as `service rollback --to` can reach (Kubernetes: 10).
+/// The number of specs kept for each service, which limits how far `service rollback --to` can go
+/// back. Kubernetes also keeps 10.
 pub const REVISIONS: usize = 10;
-/// Runs of a scheduled job that are remembered.
+/// The number of past runs kept for a scheduled job.
 pub const JOB_RUNS: usize = 10;
-/// Finished tasks kept of each job, beside those of the slots that are still at work.
+/// The number of finished tasks kept for each job, in addition to those of slots that are still
+/// active.
 pub const JOB_RECORDS: usize = 20;
-/// Longest cron line, in bytes.
+/// The maximum length of a cron expression.
 pub const CRON_BYTES: usize = 256;
-/// Longest output kept of a probe, in bytes (Docker: 4 KiB).
+/// The length to which the output of a health probe is truncated (4 KiB, as in Docker).
 pub const PROBE_BYTES: usize = 4 << 10;
-/// Longest output kept of a task that failed, in bytes.
+/// The length to which the saved output of a failed task is truncated.
 pub const OUTPUT_BYTES: usize = 1 << 10;
-/// Longest message to a change of a service, in bytes.
+/// The maximum length of the message that describes a change to a service.
 pub const NOTE_BYTES: usize = 256;
-/// Most contents that a manifest names: an image has 127 layers, a choice of images some hundred.
+/// The maximum number of blobs that a manifest may reference. An image has up to 127 layers, and an
+/// image index may list a few hundred manifests.
 pub const MANIFEST_BLOBS: usize = 1_000;

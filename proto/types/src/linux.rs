@@ -1,4 +1,5 @@
-//! Names that the kernel knows and specs use: capabilities and resource limits. Judged when a spec is written, used when a container starts.
+//! The names of Linux capabilities and resource limits. They are used to validate specs and to
+//! start containers.
 
 /// All capabilities by number (`linux/capability.h`), without `CAP_`.
 pub const CAPABILITIES: [&str; 41] = [
@@ -45,7 +46,8 @@ pub const CAPABILITIES: [&str; 41] = [
     "CHECKPOINT_RESTORE",
 ];
 
-/// The resource limits of a process (getrlimit(2)), lower case, without `RLIMIT_`; `as` is the address space.
+/// The resource limits of a process (getrlimit(2)), lower case, without `RLIMIT_`; `as` is the
+/// address space.
 pub const ULIMITS: [&str; 16] = [
     "as",
     "core",

@@ -1,4 +1,5 @@
-//! What becomes of the output of a container: how much of it its host keeps, and who else gets it.
+//! Log drivers and their options: where container output is sent, and how much of it the host
+//! keeps.
 
 use std::collections::BTreeMap;
 
@@ -6,30 +7,32 @@ use serde::{Deserialize, Serialize};
 
 use crate::bytes::parse_bytes;
 
-/// Where the output of a container goes.
+/// The logging configuration of a container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Logging {
-    /// Who gets it.
+    /// The log driver.
     pub driver: LogDriver,
-    /// Docker's options of the driver; those for the log that is kept go with each.
+    /// The driver's options, with Docker's names. The options for the local log work with every
+    /// driver that keeps one.
     pub options: BTreeMap<String, String>,
 }
 
-/// Who gets the output of a container. But with [`LogDriver::None`] its host keeps it as well, so that it can always be read.
+/// The destination of a container's output. The host also keeps a local copy so that logs can
+/// always be read, unless the driver is [`LogDriver::None`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LogDriver {
-    /// Its host alone.
+    /// Keeps the output only on the host.
     #[default]
     Local,
-    /// The same, by docker's usual name.
+    /// The same as `Local`, under the name of Docker's default driver.
     JsonFile,
-    /// Nobody, nor is it kept.
+    /// Discards the output.
     None,
     /// A syslog server.
     Syslog,
-    /// The journal of its host.
+    /// The host's systemd journal.
     Journald,
     /// A Graylog server.
     Gelf,
@@ -37,14 +40,14 @@ pub enum LogDriver {
     Fluentd,
 }
 
-/// Options for the log that is kept.
+/// The options that control rotation of the local log.
 pub const KEPT: [&str; 2] = ["max-size", "max-file"];
 
 impl LogDriver {
-    /// All of them.
+    /// All drivers.
     pub const ALL: [Self; 7] = [Self::Local, Self::JsonFile, Self::None, Self::Syslog, Self::Journald, Self::Gelf, Self::Fluentd];
 
-    /// Its name in docker.
+    /// Returns Docker's name for the driver.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -58,19 +61,19 @@ impl LogDriver {
         }
     }
 
-    /// The one with a name.
+    /// Returns the driver with the given name.
     #[must_use]
     pub fn named(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|driver| driver.word() == word)
     }
 
-    /// Whether the output leaves the log that is kept.
+    /// Returns whether the driver sends output somewhere in addition to the local log.
     #[must_use]
     pub fn sends(self) -> bool {
         !matches!(self, Self::Local | Self::JsonFile | Self::None)
     }
 
-    /// The option that says where the receiver is.
+    /// Returns the name of the option that holds the destination address.
     #[must_use]
     pub fn address(self) -> Option<&'static str> {
         match self {
@@ -81,7 +84,7 @@ impl LogDriver {
         }
     }
 
-    /// The options that it has, beside those for the log that is kept.
+    /// Returns the driver's own options, excluding those for the local log.
     #[must_use]
     pub fn options(self) -> &'static [&'static str] {
         match self {
@@ -93,40 +96,40 @@ impl LogDriver {
         }
     }
 
-    /// Whether an option means something for it.
+    /// Returns whether the driver accepts `option`.
     #[must_use]
     pub fn knows(self, option: &str) -> bool {
         self.options().contains(&option) || self != Self::None && KEPT.contains(&option)
     }
 }
 
-/// The fields of docker's that a tag may have, as `{{.Name}}`.
+/// The Docker template fields that are allowed in the `tag` option, as in `{{.Name}}`.
 pub const TAG_FIELDS: [&str; 5] = [".Name", ".ID", ".FullID", ".ImageName", ".ImageID"];
-/// How lines may be written for a syslog server, the usual form first.
+/// The values of `syslog-format`. The first is the default.
 pub const SYSLOG_FORMATS: [&str; 4] = ["", "rfc3164", "rfc5424", "rfc5424micro"];
-/// What a line may be of for a syslog server, by number.
+/// The syslog facility names, indexed by facility number.
 pub const SYSLOG_FACILITIES: [&str; 24] = [
     "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv", "ftp", "ntp", "audit", "alert", "clock",
     "local0", "local1", "local2", "local3", "local4", "local5", "local6", "local7",
 ];
 
-/// How a receiver is reached.
+/// The transport used to reach a log destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transport {
-    /// A datagram for each line.
+    /// UDP, with one datagram per line.
     Udp,
-    /// A connection.
+    /// TCP.
     Tcp,
-    /// A socket of the host that takes datagrams.
+    /// A Unix datagram socket on the host.
     Datagram,
-    /// A socket of the host that takes connections.
+    /// A Unix stream socket on the host.
     Stream,
 }
 
-/// Where output is sent to.
+/// The address to which a log driver sends output.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Receiver {
-    /// How.
+    /// The transport.
     pub transport: Transport,
     /// `HOST:PORT`, or the path of a socket.
     pub place: String,
@@ -137,7 +140,8 @@ impl Receiver {
         Self { transport, place: place.to_owned() }
     }
 
-    /// Reads `udp://HOST[:PORT]`, `tcp://HOST[:PORT]`, `unix://PATH` and, where there is a usual way, `HOST[:PORT]`.
+    /// Parses `udp://HOST[:PORT]`, `tcp://HOST[:PORT]` or `unix://PATH`. If `usual` gives a default
+    /// transport, `HOST[:PORT]` is also accepted.
     fn read(text: &str, usual: Option<Transport>, port: u16) -> Result<Self, String> {
         let (scheme, place) = text.split_once("://").unwrap_or(("", text));
         let transport = match (scheme, usual) {
@@ -145,23 +149,23 @@ impl Receiver {
             ("udp", _) => Transport::Udp,
             ("tcp", _) => Transport::Tcp,
             ("unixgram", _) => Transport::Datagram,
-            // A syslog server's socket takes datagrams.
+            // A syslog server listens on a datagram socket.
             ("unix", None) => Transport::Datagram,
             ("unix", Some(_)) => Transport::Stream,
             ("tls" | "tcp+tls", _) => return Err(format!("`{text}`: TLS is not supported yet")),
-            _ => return Err(format!("`{text}` is no address of a receiver: write it like tcp://logs.example:{port}")),
+            _ => return Err(format!("`{text}` is not a valid log server address: write it like tcp://logs.example:{port}")),
         };
         let is_path = matches!(transport, Transport::Datagram | Transport::Stream);
         let is_place = if is_path { place.starts_with('/') } else { is_host(place) };
         if !is_place {
-            return Err(format!("`{text}` says no place: write it like tcp://logs.example:{port}"));
+            return Err(format!("`{text}` has no valid host or socket path: write it like tcp://logs.example:{port}"));
         }
         let has_port = is_path || place.rsplit_once(':').is_some_and(|(host, _)| !host.contains(':') || host.ends_with(']'));
         Ok(Self { transport, place: if has_port { place.to_owned() } else { format!("{place}:{port}") } })
     }
 }
 
-/// `HOST` or `HOST:PORT`; an IPv6 address is in brackets.
+/// Returns whether `place` is `HOST` or `HOST:PORT`. An IPv6 address must be in brackets.
 fn is_host(place: &str) -> bool {
     let (host, port) = match place.rsplit_once(':') {
         Some((host, port)) if !host.starts_with('[') || host.ends_with(']') => (host, port.parse::<u16>().is_ok_and(|port| port != 0)),
@@ -172,13 +176,13 @@ fn is_host(place: &str) -> bool {
 }
 
 impl Logging {
-    /// Who gets the output beside the log that is kept.
+    /// Returns where output is sent in addition to the local log, if anywhere.
     ///
     /// # Errors
-    /// When it is not said, or cannot be read.
+    /// Fails if the address is invalid, or is required and missing.
     pub fn receiver(&self) -> Result<Option<Receiver>, String> {
         let given = self.driver.address().and_then(|option| self.options.get(option)).map(String::as_str);
-        let missing = || "has no address: give the option gelf-address, such as udp://logs.example:12201".to_owned();
+        let missing = || "has no address: set the option gelf-address, such as udp://logs.example:12201".to_owned();
         Ok(Some(match self.driver {
             LogDriver::Local | LogDriver::JsonFile | LogDriver::None => return Ok(None),
             LogDriver::Journald => Receiver::at(Transport::Datagram, "/run/systemd/journal/socket"),
@@ -191,19 +195,19 @@ impl Logging {
         }))
     }
 
-    /// Whether it is as without a word.
+    /// Returns whether this is the default configuration.
     #[must_use]
     pub fn is_usual(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Most bytes of a file of the log, where they are given and can be read.
+    /// Returns the maximum size of one log file, if `max-size` is set and valid.
     #[must_use]
     pub fn file_bytes(&self) -> Option<u64> {
         self.options.get("max-size").and_then(|size| parse_bytes(size).ok()).filter(|size| *size > 0)
     }
 
-    /// Most files of the log.
+    /// Returns the maximum number of log files, if `max-file` is set and valid.
     #[must_use]
     pub fn files(&self) -> Option<u64> {
         self.options.get("max-file").and_then(|files| files.parse().ok()).filter(|files| *files > 0)

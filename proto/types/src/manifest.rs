@@ -1,85 +1,95 @@
-//! Images that the cluster keeps: what a manifest needs, and which manifest a tag means. Their content lies on the disks of nodes; who has what
-//! is in no log, but follows from who is there ([`homes`]).
+//! The metadata of images stored in the cluster: manifests, tags and registry credentials.
+//!
+//! Blobs are stored on the nodes' disks. Their locations are not recorded in the Raft log, but are
+//! computed from the set of nodes by [`rank_blob_holders`].
 
 use serde::{Deserialize, Serialize};
 
 use crate::{DEFAULT_REGISTRY, ImageRef, NodeId, Payload};
 
-/// Names under which every node answers for the cluster's own images.
+/// The host names under which every node serves the cluster's images.
 const OWN_REGISTRIES: [&str; 2] = ["localhost:", "127.0.0.1:"];
 /// The port of the nodes' registries.
 pub const REGISTRY_PORT: u16 = 4750;
 
-/// A manifest in a repository: an image, a choice of images, or whatever else a registry keeps. Its name is `repository@digest`.
+/// A manifest in a repository: an image, an image index or another OCI artifact. Its name is
+/// `repository@digest`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
-    /// As it was pushed.
+    /// The media type with which the manifest was pushed.
     pub media_type: String,
-    /// Of the manifest itself, in bytes.
+    /// The size of the manifest itself, in bytes.
     pub size: u64,
-    /// The content that says how to run it: docker's id of the image.
+    /// The digest of the image configuration, which Docker uses as the image id.
     #[serde(default)]
     pub config: Option<String>,
-    /// The content that it needs: its configuration and layers, or the manifests that it lists.
+    /// The referenced blobs: the configuration and layers, or the manifests of an index.
     pub blobs: Vec<Blob>,
-    /// The manifest that it says something of.
+    /// The digest of the manifest that this artifact refers to (the OCI `subject`).
     pub subject: Option<String>,
-    /// What it is, when it is no image.
+    /// The artifact type, if the manifest is not an image.
     pub artifact_type: Option<String>,
-    /// The node that brought it without the word of a user, and may take it away so.
+    /// The node that added the manifest without a user's authorization. That node may also delete
+    /// it without one.
     #[serde(default)]
     pub node: Option<NodeId>,
-    /// The repository outside that has it, such as `docker.io/library/nginx`, when it came from there: it can come again.
+    /// The external repository from which the manifest was mirrored, such as
+    /// `docker.io/library/nginx`. It can be fetched from there again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<String>,
 }
 
-/// Who the cluster is to a registry outside. Its name is that registry's host.
+/// The cluster's credentials for an external registry. The object's name is the registry's host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Login {
-    /// The user there.
+    /// The user name.
     pub user: String,
-    /// Only managers know it.
+    /// The password. Only managers have it.
     pub password: Payload,
-    /// The NAME of the program `docker-credential-NAME` that the managers run. The user and the password are empty then.
+    /// The NAME of the credential helper `docker-credential-NAME` that the managers run. If it is
+    /// set, the user and password are empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub helper: Option<String>,
-    /// The token server, as `host[:port]`, that was accepted at the login and may receive the password.
+    /// The token server, as `host[:port]`, that was accepted at login and may receive the password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_server: Option<String>,
 }
 
-/// Content by its digest.
+/// A reference to a blob.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Blob {
-    /// Such as `sha256:…`.
+    /// The digest, such as `sha256:…`.
     pub digest: String,
-    /// In bytes.
+    /// The size in bytes.
     pub size: u64,
 }
 
-/// What a tag means. Its name is `repository:tag`.
+/// A tag that points to a manifest. Its name is `repository:tag`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tag {
-    /// A manifest of the same repository.
+    /// The digest of a manifest in the same repository.
     pub digest: String,
-    /// The node that set it without the word of a user. The tag counts under the registry's own name alone then: a host that was taken over
-    /// could else give others its program as `nginx`.
+    /// The node that set the tag without a user's authorization. Such an unverified tag resolves
+    /// only in references that name the cluster registry explicitly. Otherwise a compromised host
+    /// could make other hosts run its image as `nginx`.
     pub node: Option<NodeId>,
 }
 
-/// On how many nodes content is kept, of so many.
+/// Returns how many nodes store each blob in a cluster of the given size.
 #[must_use]
 pub fn copies(nodes: usize) -> usize {
     if nodes < 5 { nodes.min(2) } else { 3 }
 }
 
-/// The order in which nodes keep a content: as many of the first as there are to be [`copies`], and the next when one of them is not there.
-/// Everybody who knows the same nodes comes to the same order, and when one comes or goes, the others stay in theirs.
+/// Ranks nodes as holders of a blob, using rendezvous hashing.
+///
+/// The first [`replication_factor`] nodes store the blob, and the next one takes over if one of
+/// them is unavailable. The same set of nodes always gives the same order, and adding or removing a
+/// node does not reorder the others.
 #[must_use]
 pub fn homes(digest: &str, nodes: impl IntoIterator<Item = NodeId>) -> Vec<NodeId> {
     let mut order: Vec<(u64, NodeId)> = nodes.into_iter().map(|node| (weight(digest, node), node)).collect();
@@ -87,7 +97,9 @@ pub fn homes(digest: &str, nodes: impl IntoIterator<Item = NodeId>) -> Vec<NodeI
     order.into_iter().map(|(_, node)| node).collect()
 }
 
-/// Whether a node is among the first [`copies`] of [`homes`]. It costs little also with thousands of nodes: most have enough others before them soon.
+/// Returns whether `node` is among the first [`replication_factor`] nodes of [`rank_blob_holders`].
+/// This is cheap even with thousands of nodes, because the search stops once enough higher-ranked
+/// nodes are found.
 #[must_use]
 pub fn is_home(digest: &str, node: NodeId, nodes: &[NodeId]) -> bool {
     let own = (weight(digest, node), node);
@@ -95,7 +107,8 @@ pub fn is_home(digest: &str, node: NodeId, nodes: &[NodeId]) -> bool {
     before.take(copies(nodes.len())).count() < copies(nodes.len())
 }
 
-/// A digest is as good as chance already. The rest is the end of splitmix64: it gives each node an order of its own.
+/// Returns the rendezvous hash of a blob and a node. The digest is already uniformly distributed,
+/// so the `SplitMix64` finalizer is enough to mix in the node id.
 fn weight(digest: &str, node: NodeId) -> u64 {
     let digits = digest.split_once(':').and_then(|(_, hex)| hex.get(..16)).and_then(|hex| u64::from_str_radix(hex, 16).ok());
     let half = |bits: u128| u64::try_from(bits & u128::from(u64::MAX)).unwrap_or_default();
@@ -107,7 +120,8 @@ fn weight(digest: &str, node: NodeId) -> u64 {
 }
 
 impl ImageRef {
-    /// The cluster's repository for this image: the registry's own path, or the name as a user of one host knows it.
+    /// Returns the cluster repository for this image: the path within the cluster registry, or else
+    /// the image's familiar name.
     #[must_use]
     pub fn own_repository(&self) -> String {
         match self.repository.strip_prefix("library/") {
@@ -118,7 +132,7 @@ impl ImageRef {
         }
     }
 
-    /// Whether it names the registry that each node has.
+    /// Returns whether the reference names the cluster registry, which runs on every node.
     #[must_use]
     pub fn is_own(&self) -> bool {
         OWN_REGISTRIES.iter().any(|host| self.registry.strip_prefix(host) == Some(&REGISTRY_PORT.to_string()))
@@ -148,7 +162,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_node_that_goes_moves_only_what_it_had(digest: [u8; 32], nodes in prop::collection::btree_set(any::<u128>(), 6..40), gone: usize) {
+        fn removing_a_node_moves_only_its_own_blobs(digest: [u8; 32], nodes in prop::collection::btree_set(any::<u128>(), 6..40), gone: usize) {
             let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
             let digest = format!("sha256:{digest}");
             let nodes: Vec<NodeId> = nodes.into_iter().map(NodeId::from_bits).collect();
@@ -161,7 +175,8 @@ mod tests {
         }
     }
 
-    /// Each node has its share, and the seconds of what one node has first are spread over the others.
+    /// Each node holds an equal share, and the second copies of one node's blobs are spread over
+    /// all other nodes.
     #[test]
     fn content_is_spread_evenly() {
         let nodes: Vec<NodeId> = (1..=10_u128).map(|node| NodeId::from_bits(node << 70 | node)).collect();
@@ -171,7 +186,7 @@ mod tests {
             let homes = homes(&digest, nodes.iter().copied());
             *had.entry((homes[0], homes[1])).or_default() += 1;
         }
-        // 90 pairs, 100 each.
+        // There are 90 pairs, with 100 blobs expected for each.
         assert_eq!(had.len(), 90);
         assert!(had.values().all(|count| (50..=160).contains(count)), "{had:?}");
     }

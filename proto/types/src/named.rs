@@ -1,5 +1,7 @@
-//! Named objects: what users keep under a name and nothing follows from by itself. One table, one index and one way to make, find and remove
-//! them serve all kinds; a further kind is a variant of [`Content`] with its type.
+//! Named objects: passive data that users store under a name, such as tokens, secrets and volumes.
+//!
+//! All kinds share one table, one index, and the code to create, find and remove them. To add a
+//! kind, add a variant to [`NamedContent`].
 
 use std::collections::BTreeMap;
 
@@ -7,44 +9,44 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Author, Certificate, Issuer, Login, Manifest, Meta, NamedId, Permit, Routing, Tag, ValueKind, Values, Volume};
 
-/// What a user keeps under a name.
+/// An object that a user stores under a name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Named {
-    /// Version and times.
+    /// The object's version and timestamps.
     pub meta: Meta,
-    /// Its id.
+    /// The object's id.
     pub id: NamedId,
-    /// Unique among its kind, but for volumes that each node has. Cannot change.
+    /// The name, which cannot change. It is unique within its kind, except for per-node volumes.
     pub name: String,
     /// Labels.
     pub labels: BTreeMap<String, String>,
-    /// Who wrote it last, and why.
+    /// The author and message of the last change.
     pub author: Author,
-    /// What it is.
+    /// The kind-specific data.
     pub content: Content,
 }
 
-/// What a named object is. The variant cannot change.
+/// The kind-specific data of a named object. The variant cannot change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Content {
-    /// An access token, but for its secret.
+    /// An access token, without its secret.
     Token(Permit),
     /// A secret or a config.
     Value(Values),
-    /// A volume, but for its data.
+    /// The metadata of a volume.
     Volume(Volume),
     /// A manifest in a repository of the cluster.
     Manifest(Manifest),
     /// A tag in a repository of the cluster.
     Tag(Tag),
-    /// A user of a registry outside.
+    /// The credentials for an external registry.
     Login(Login),
-    /// The certificate for a name of routes.
+    /// The TLS certificate for a route's domain name.
     Certificate(Box<Certificate>),
-    /// An authority that such certificates are ordered from.
+    /// An ACME server that issues route certificates.
     Issuer(Box<Issuer>),
-    /// What holds for all routes.
+    /// The cluster-wide routing settings.
     Routing(Routing),
 }
 
@@ -53,7 +55,7 @@ pub enum Content {
 pub enum NamedKind {
     /// Access tokens.
     Token,
-    /// Secrets, or configs.
+    /// Secrets or configs.
     Value(ValueKind),
     /// Volumes.
     Volume,
@@ -61,18 +63,18 @@ pub enum NamedKind {
     Manifest,
     /// Tags.
     Tag,
-    /// Users of registries outside.
+    /// Credentials for external registries.
     Login,
     /// Certificates of routes.
     Certificate,
-    /// Authorities for these.
+    /// ACME servers.
     Issuer,
-    /// What holds for all routes.
+    /// The cluster-wide routing settings.
     Routing,
 }
 
 impl Content {
-    /// Its kind.
+    /// Returns the kind of the object.
     #[must_use]
     pub fn kind(&self) -> NamedKind {
         match self {
@@ -89,12 +91,12 @@ impl Content {
     }
 }
 
-/// What each kind alone has.
+/// Defines an accessor for each variant.
 macro_rules! only {
     ($($doc:literal $name:ident $kind:ident($type:ty);)+) => {
         impl Content {
             $(
-                #[doc = concat!($doc, ", when it is one.")]
+                #[doc = concat!($doc, ", if this object is of that kind.")]
                 #[must_use]
                 pub fn $name(&self) -> Option<&$type> {
                     if let Self::$kind(content) = self { Some(content) } else { None }
@@ -105,25 +107,26 @@ macro_rules! only {
 }
 
 only! {
-    "The access token" permit Token(Permit);
-    "The secret or config" values Value(Values);
-    "The volume" volume Volume(Volume);
-    "The manifest" manifest Manifest(Manifest);
-    "The tag" tag Tag(Tag);
-    "The user of a registry" login Login(Login);
-    "The certificate" certificate Certificate(Certificate);
-    "The authority" issuer Issuer(Issuer);
-    "What holds for all routes" routing Routing(Routing);
+    "Returns the token record" permit Token(Permit);
+    "Returns the secret or config" values Value(Values);
+    "Returns the volume" volume Volume(Volume);
+    "Returns the manifest" manifest Manifest(Manifest);
+    "Returns the tag" tag Tag(Tag);
+    "Returns the registry credentials" login Login(Login);
+    "Returns the certificate" certificate Certificate(Certificate);
+    "Returns the issuer" issuer Issuer(Issuer);
+    "Returns the routing settings" routing Routing(Routing);
 }
 
 impl Named {
-    /// What it is found by among its kind: its name, but for volumes that each node has.
+    /// Returns the lookup key within the object's kind. This is the name, except for per-node
+    /// volumes.
     #[must_use]
     pub fn key(&self) -> String {
         self.content.volume().map_or_else(|| self.name.clone(), |volume| volume.key(&self.name))
     }
 
-    /// The number of the newest version; 0 where there is none.
+    /// Returns the latest version number of a secret or config, or 0 if there is none.
     #[must_use]
     pub fn newest(&self) -> u64 {
         self.content.values().and_then(Values::newest).map_or(0, |value| value.number)
@@ -131,7 +134,7 @@ impl Named {
 }
 
 impl NamedKind {
-    /// The noun for people, as in `cluster token`.
+    /// Returns the name of the kind as shown to users, as in `cluster token`.
     #[must_use]
     pub fn noun(self) -> &'static str {
         match self {

@@ -1,9 +1,10 @@
-//! Networks: what users ask for, what the cluster gave, and what tasks and services have of it.
+//! Networks, their address allocation, and the attachments of services and tasks.
 //!
-//! A network owns a subnet of the cluster's pool. The subnet is cut into blocks; each block belongs to a node, whose tasks get their
-//! addresses from it, or to the services, whose addresses (VIPs) come from it. So a host needs one route for each block of another host,
-//! never one for each container: what a host must know grows with the hosts, not with what runs there. A block may also be lent to a
-//! node, which gives its addresses to containers of no service by itself.
+//! A network owns a subnet of the cluster's pool, which is divided into blocks. A block belongs
+//! either to a node, for the addresses of its tasks, or to the services, for their virtual IPs
+//! (VIPs). A host therefore needs one route per remote block instead of one per container, and its
+//! routing table grows with the number of hosts rather than the number of containers. A block can
+//! also be leased to a node, which then allocates its addresses to standalone containers.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -12,19 +13,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Meta, NetworkId, NodeId, Protocol, PublishedPort, Subnet};
 
-/// Id of the network of services that name none. Made with the cluster; cannot be removed.
+/// The id of the network for services that specify none. It is created with the cluster and cannot
+/// be removed.
 pub const DEFAULT_NETWORK: NetworkId = NetworkId::from_bits(1);
-/// Its name.
+/// The name of the default network.
 pub const DEFAULT_NETWORK_NAME: &str = "default";
-/// Blocks of one network that a node may have borrowed at most.
+/// The maximum number of blocks of one network that a node may lease.
 const LOANS: u64 = 4;
-/// Names of one lent address at most.
+/// The maximum number of DNS names for one address in a leased block.
 const LENT_NAMES: usize = 8;
 
-/// The names of containers of no service, by their addresses in blocks that are lent.
+/// The DNS names of standalone containers, by their address in a leased block.
 pub type LentNames = BTreeMap<Ipv4Addr, Vec<String>>;
 
-/// What users want of a network.
+/// The user-specified configuration of a network.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NetworkSpec {
@@ -32,11 +34,11 @@ pub struct NetworkSpec {
     pub name: String,
     /// Labels.
     pub labels: BTreeMap<String, String>,
-    /// The subnet that was asked for; none lets the cluster choose one of its pool.
+    /// The requested subnet. If `None`, the cluster allocates one from its pool.
     pub subnet: Option<Subnet>,
-    /// Whether containers that belong to no service may be attached.
+    /// Whether standalone containers may attach to the network.
     pub attachable: bool,
-    /// Whether it has no way out: no egress, no published ports, no names of the world.
+    /// Whether the network is isolated: no egress, no published ports and no external DNS.
     pub internal: bool,
 }
 
@@ -44,39 +46,42 @@ pub struct NetworkSpec {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Network {
-    /// Version and times.
+    /// The object's version and timestamps.
     pub meta: Meta,
-    /// Its id.
+    /// The network's id.
     pub id: NetworkId,
-    /// What users want.
+    /// The user-specified configuration.
     pub spec: NetworkSpec,
-    /// Its addresses. Chosen when it is made; never changes.
+    /// The subnet. It is chosen at creation and never changes.
     pub subnet: Subnet,
-    /// Who has which block, by the block's number. Written by allocate, and for nodes that borrow.
+    /// The owner of each block, by block number. Written by the allocator, and when a node leases a
+    /// block.
     pub blocks: BTreeMap<u32, BlockOwner>,
-    /// Written by each node that has borrowed, for its own blocks.
+    /// The DNS names in leased blocks. Each node writes the names for its own blocks.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub names: LentNames,
 }
 
-/// Whose a block of a network is.
+/// The owner of an address block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum BlockOwner {
-    /// Addresses of tasks on a node.
+    /// The block holds the addresses of a node's tasks.
     Node(NodeId),
-    /// Addresses of services (VIPs).
+    /// The block holds the virtual IPs of services.
     Services,
-    /// Addresses that a node gives to containers of no service. Which of them are in use, it alone knows.
+    /// The block is leased to a node for standalone containers. Only that node tracks which
+    /// addresses are in use.
     Lent {
-        /// To whom.
+        /// The lease holder.
         node: NodeId,
-        /// What the node calls this loan: a request that comes late or twice never means a later one.
+        /// The lease id, chosen by the node. It prevents a delayed or duplicated request from
+        /// affecting a later lease.
         loan: u64,
     },
 }
 
 impl BlockOwner {
-    /// The node to which its addresses lead.
+    /// Returns the node to which the block's addresses are routed.
     #[must_use]
     pub fn node(self) -> Option<NodeId> {
         match self {
@@ -85,7 +90,8 @@ impl BlockOwner {
         }
     }
 
-    /// Whether the state does not know which of its addresses are in use.
+    /// Returns whether the block is leased, in which case the replicated state does not track its
+    /// addresses.
     #[must_use]
     pub fn is_lent(self) -> bool {
         matches!(self, Self::Lent { .. })
@@ -93,7 +99,7 @@ impl BlockOwner {
 }
 
 impl Network {
-    /// The blocks that are lent: the number, the node and the loan of each.
+    /// Returns the block number, node and lease id of each leased block.
     pub fn loans(&self) -> impl Iterator<Item = (u32, NodeId, u64)> {
         self.blocks.iter().filter_map(|(number, owner)| match *owner {
             BlockOwner::Lent { node, loan } => Some((*number, node, loan)),
@@ -101,154 +107,162 @@ impl Network {
         })
     }
 
-    /// How many blocks one node may have borrowed: a quarter of them at most, so that one that was taken over cannot drain it.
+    /// Returns how many blocks one node may lease. The limit is at most a quarter of the blocks, so
+    /// that a compromised node cannot exhaust the network.
     #[must_use]
     pub fn loan_limit(&self) -> u64 {
         if self.spec.attachable { (self.block_count() / 4).clamp(1, LOANS) } else { 0 }
     }
 
-    /// How many a node has.
+    /// Returns the number of blocks leased to `node`.
     #[must_use]
     pub fn lent_to(&self, node: NodeId) -> u64 {
         self.loans().filter(|(_, to, _)| *to == node).count() as u64
     }
 
-    /// The node that has borrowed the block of an address.
+    /// Returns the node that leases the block containing `address`.
     #[must_use]
     pub fn borrower(&self, address: Ipv4Addr) -> Option<NodeId> {
         self.blocks.get(&self.block_of(address)?).filter(|owner| owner.is_lent())?.node()
     }
 
-    /// Prefix of its blocks: half of the subnet's host bits, at most 64 addresses each.
+    /// Returns the prefix length of the blocks. A block has half of the subnet's host bits, and at
+    /// most 64 addresses.
     #[must_use]
     pub fn block_prefix(&self) -> u8 {
         block_prefix(self.subnet)
     }
 
-    /// How many blocks it has.
+    /// Returns the number of blocks.
     #[must_use]
     pub fn block_count(&self) -> u64 {
         self.subnet.parts(self.block_prefix())
     }
 
-    /// Block number `number`.
+    /// Returns the subnet of block `number`.
     #[must_use]
     pub fn block(&self, number: u32) -> Option<Subnet> {
         self.subnet.part(self.block_prefix(), u64::from(number))
     }
 
-    /// The number of the block that an address is in.
+    /// Returns the number of the block that contains `address`.
     #[must_use]
     pub fn block_of(&self, address: Ipv4Addr) -> Option<u32> {
         u32::try_from(self.subnet.index(address)? >> (32 - u32::from(self.block_prefix()))).ok()
     }
 }
 
-/// Those of a container's names that other hosts may learn: a few, and none with a dot. A node that was taken over could else answer for a name of the world.
+/// Returns the container names that may be published to other hosts. The number is limited, and
+/// names with a dot are excluded so that a compromised node cannot hijack an external domain name.
 pub fn tellable_names<'a>(names: impl IntoIterator<Item = &'a String>) -> Vec<String> {
     let is_label =
         |name: &&String| (1..=63).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
     names.into_iter().filter(is_label).take(LENT_NAMES).cloned().collect()
 }
 
-/// Prefix of the blocks that a subnet is cut into.
+/// Returns the prefix length of the blocks into which `subnet` is divided.
 #[must_use]
 pub fn block_prefix(subnet: Subnet) -> u8 {
     let host_bits = 32 - subnet.prefix();
     32 - (host_bits / 2).min(6)
 }
 
-/// The addresses that a cluster may give, chosen at `init`; never changes.
+/// The cluster's address pool. It is chosen at `init` and never changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NetworkPool {
-    /// All networks' subnets and the nodes' own overlay addresses are in it, unless a user asked for another subnet.
+    /// The range that contains the nodes' overlay addresses and all network subnets, except those
+    /// that users specify.
     pub pool: Subnet,
-    /// Prefix of the subnet of a network that asks for none.
+    /// The prefix length for networks that do not specify a subnet.
     pub network_prefix: u8,
     /// UDP port that carries the overlay between hosts.
     pub data_port: u16,
 }
 
 impl NetworkPool {
-    /// The default of `init`. It avoids the default networks of the large clouds, of Docker and Podman, and of Kubernetes. It has room for 118
-    /// networks of 2,048 addresses, each on up to 63 nodes, and its default network can span 255 nodes.
+    /// Returns the default pool of `init`. It avoids the default networks of the large clouds,
+    /// Docker, Podman and Kubernetes. It has capacity for 118 networks of 2,048 addresses, each on
+    /// up to 63 nodes, and its default network can span 255 nodes.
     #[must_use]
     pub fn for_new_cluster() -> Self {
         let pool = Subnet::around(Ipv4Addr::new(10, 84, 0, 0), 14);
-        Self { pool: pool.unwrap_or_else(|| unreachable!("14 is a prefix")), network_prefix: 21, ..Self::standard() }
+        Self { pool: pool.unwrap_or_else(|| unreachable!("14 is a valid prefix length")), network_prefix: 21, ..Self::standard() }
     }
 
-    /// A pool for thousands of nodes, which is also the one that older clusters have: a quarter of 10.0.0.0/8, with 16,384 addresses for each network.
+    /// Returns a pool for thousands of nodes: a quarter of 10.0.0.0/8, with 16,384 addresses per
+    /// network. Older clusters also use this pool.
     #[must_use]
     pub fn standard() -> Self {
         let pool = Subnet::around(Ipv4Addr::new(10, 192, 0, 0), 10);
-        Self { pool: pool.unwrap_or_else(|| unreachable!("10 is a prefix")), network_prefix: 18, data_port: 4789 }
+        Self { pool: pool.unwrap_or_else(|| unreachable!("10 is a valid prefix length")), network_prefix: 18, data_port: 4789 }
     }
 
-    /// The part that holds the nodes' own overlay addresses: the first 64th of the pool, 65,536 at most.
+    /// Returns the subnet for the nodes' own overlay addresses: the first 64th of the pool, with at
+    /// most 65,536 addresses.
     #[must_use]
     pub fn nodes(&self) -> Subnet {
         let prefix = (self.pool.prefix() + 6).clamp(16, 30);
         self.pool.part(prefix, 0).unwrap_or(self.pool)
     }
 
-    /// The overlay address of the node with a number. Nodes are numbered from 1.
+    /// Returns the overlay address of the node with the given number. Nodes are numbered from 1.
     #[must_use]
     pub fn node_address(&self, number: u16) -> Option<Ipv4Addr> {
         self.nodes().address(u64::from(number))
     }
 
-    /// The subnet of the default network: the second 16th of the pool.
+    /// Returns the subnet of the default network: the second 16th of the pool.
     #[must_use]
     pub fn default_network(&self) -> Option<Subnet> {
         self.pool.part(self.pool.prefix() + 4, 1)
     }
 }
 
-/// How a service takes part in a network.
+/// The attachment of a service to a network.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NetworkAttachment {
-    /// Which.
+    /// The network.
     pub network: NetworkId,
-    /// Further names of the service there.
+    /// Additional DNS names of the service in this network.
     pub aliases: Vec<String>,
-    /// The service's address there, when it is to have that one and no other.
+    /// The static address of the service in this network, if it requires one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<Ipv4Addr>,
 }
 
-/// The same by the network's name: the network of a stack may be made with its services.
+/// An attachment that refers to its network by name, because a stack's networks may be created
+/// together with its services.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NamedAttachment {
     /// The network's name.
     pub network: String,
-    /// Further names of the service there.
+    /// Additional DNS names of the service in this network.
     pub aliases: Vec<String>,
-    /// The service's address there, when it is to have that one and no other.
+    /// The static address of the service in this network, if it requires one.
     pub address: Option<Ipv4Addr>,
 }
 
-/// What a service's name stands for.
+/// How a service's DNS name resolves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum EndpointMode {
-    /// One address, spread over the healthy tasks.
+    /// Resolves to one virtual IP that is load-balanced over the healthy tasks.
     #[default]
     Vip,
-    /// The addresses of the healthy tasks.
+    /// Resolves to the addresses of the healthy tasks (DNS round robin).
     Dnsrr,
 }
 
-/// Which task a client's further connections go to.
+/// The session affinity of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum EndpointAffinity {
-    /// The next one in turn.
+    /// Distributes connections round robin.
     #[default]
     None,
-    /// The same one, as long as the set of tasks stays the same.
+    /// Sends a client's connections to the same task, as long as the set of tasks does not change.
     ClientIp,
 }
 
@@ -256,21 +270,21 @@ pub enum EndpointAffinity {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EndpointSpec {
-    /// What its name stands for.
+    /// How the service's DNS name resolves.
     pub mode: EndpointMode,
-    /// Which task a client's further connections go to.
+    /// The session affinity.
     pub affinity: EndpointAffinity,
 }
 
-/// What a service was given. Written by allocate.
+/// The addresses and ports allocated to a service. Written by the allocator.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Endpoint {
-    /// Its address in each of its networks (mode `vip`).
+    /// The service's virtual IP in each of its networks (mode `vip`).
     pub vips: BTreeMap<NetworkId, Ipv4Addr>,
-    /// Its ingress ports, with their real numbers.
+    /// The ingress ports, with automatically assigned port numbers filled in.
     pub ports: Vec<PublishedPort>,
-    /// Why something is missing, for people.
+    /// The reason that an address or port could not be allocated.
     pub error: Option<String>,
 }
 
@@ -278,22 +292,23 @@ pub struct Endpoint {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TaskAddress {
-    /// In which network.
+    /// The network.
     pub network: NetworkId,
     /// The address.
     pub address: Ipv4Addr,
 }
 
-/// What a node says of its data path. Written by the dispatcher.
+/// The network status that a node reports. Written by the dispatcher.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NodeNetwork {
-    /// Ingress ports that are not open there, because another program has them.
+    /// The ingress ports that the node could not open because another program uses them.
     pub conflicts: Vec<(u16, Protocol)>,
-    /// Why the data path is not as it should be; none when it is.
+    /// The current network error, if any.
     pub trouble: Option<String>,
-    /// How often something else had changed the kernel's rules, routes or links, and they were put right.
+    /// The number of times that the kernel's rules, routes or interfaces were repaired after
+    /// another program changed them.
     pub repairs: u64,
-    /// What was put right last, for people.
+    /// A description of the last repair.
     pub repaired: Option<String>,
 }
 

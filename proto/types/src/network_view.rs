@@ -1,7 +1,9 @@
-//! The network view: all that one node must know to carry its part of the cluster's traffic and to answer names.
+//! The network view: everything that one node needs to forward cluster traffic and answer DNS
+//! queries.
 //!
-//! A pure function of the replicated state (`decide::network_view`), sent to each node as a full set and then as differences, and applied
-//! there as a whole. Its items are found by key, so that one change costs one item.
+//! The view is a pure function of the replicated state (`decide::network_view`). Each node receives
+//! a full set followed by deltas, and applies the view as a whole. Items are keyed, so one change
+//! requires sending only one item.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -13,10 +15,10 @@ use crate::{
     Subnet,
 };
 
-/// Names one item of a view.
+/// The key of an item in a view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ViewKey {
-    /// What the node itself is.
+    /// The local node.
     Own,
     /// Another node.
     Peer(NodeId),
@@ -24,64 +26,65 @@ pub enum ViewKey {
     Network(NetworkId),
     /// A service.
     Service(ServiceId),
-    /// What holds for all routes.
+    /// The cluster-wide routing settings.
     Routing,
 }
 
 /// One item of a view.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ViewItem {
-    /// What the node itself is.
+    /// The local node.
     Own(OwnView),
-    /// Another node that has blocks.
+    /// Another node that owns address blocks.
     Peer(PeerView),
     /// A network that has a task on this node.
     Network(NetworkView),
-    /// A service that has a published port or a route, or is in a network that has a task on this node.
+    /// A service that has a published port or a route, or is in a network that has a task on this
+    /// node.
     Service(ServiceView),
-    /// What holds for all routes; absent when there is nothing to say.
+    /// The cluster-wide routing settings. Absent if they are all defaults.
     Routing(RoutingView),
 }
 
-/// What a node is in the overlay.
+/// The local node's identity in the overlay network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnView {
-    /// Its id.
+    /// The node's id.
     pub node: NodeId,
-    /// Its number: from 1, unique among the nodes.
+    /// The node's unique overlay number, starting at 1.
     pub number: u16,
-    /// The cluster's addresses and the overlay's port.
+    /// The cluster's address pool and overlay port.
     pub pool: NetworkPool,
 }
 
 /// Another node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerView {
-    /// Its id.
+    /// The node's id.
     pub node: NodeId,
-    /// Its number.
+    /// The node's overlay number.
     pub number: u16,
-    /// Where its packets come from, and go to.
+    /// The host address that sends and receives the node's overlay traffic.
     pub underlay: Ipv4Addr,
-    /// Its blocks, of all networks, in order.
+    /// The node's address blocks in all networks, sorted.
     pub blocks: Vec<Subnet>,
 }
 
 /// A network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkView {
-    /// Its id.
+    /// The network's id.
     pub id: NetworkId,
-    /// Its name, for `<service>.<network>`.
+    /// The network's name, used in DNS names of the form `<service>.<network>`.
     pub name: String,
-    /// Its addresses.
+    /// The network's subnet.
     pub subnet: Subnet,
-    /// Whether it has no way out.
+    /// Whether the network is isolated from external traffic.
     pub internal: bool,
-    /// The blocks of it that are lent to this node, by their loans.
+    /// The blocks leased to this node, with their lease ids.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lent: Vec<(u64, Subnet)>,
-    /// The names in the blocks that any node has borrowed.
+    /// The DNS names in the leased blocks of all nodes.
     #[serde(default, skip_serializing_if = "crate::LentNames::is_empty")]
     pub names: crate::LentNames,
 }
@@ -89,51 +92,52 @@ pub struct NetworkView {
 /// A service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceView {
-    /// Its id.
+    /// The service's id.
     pub id: ServiceId,
-    /// Its name.
+    /// The service's name.
     pub name: String,
-    /// What its name stands for.
+    /// How the service's DNS name resolves.
     pub mode: EndpointMode,
-    /// Which task a client's further connections go to.
+    /// The session affinity.
     pub affinity: EndpointAffinity,
-    /// Its networks that have a task on this node. The first network of a service that the world reaches is always here.
+    /// The service's networks that have a task on this node. If the service accepts external
+    /// traffic, its first network is always included.
     pub networks: Vec<ServiceNetworkView>,
-    /// Its ingress ports; they lead to the endpoints of the first network.
+    /// The ingress ports, which forward to the endpoints in the first network.
     pub ports: Vec<PublishedPort>,
-    /// The requests of the world that are for it; they lead there too.
+    /// The HTTP routes, which also forward to the endpoints in the first network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub routes: Option<RoutesView>,
 }
 
-/// What a router must know of a service beside its endpoints.
+/// The information that a router needs about a service, apart from its endpoints.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RoutesView {
-    /// Its routes.
+    /// The service's routes.
     pub list: Vec<Route>,
-    /// Whether it is to have no replica, so that no request waits for one.
+    /// Whether the service is scaled to zero, in which case requests do not wait for a replica.
     pub is_stopped: bool,
-    /// Which replicas get a set share of the requests.
+    /// The canary replicas, if they receive a fixed share of requests.
     pub canary: Option<Canary>,
 }
 
-/// The new replicas of an update that waits to be promoted.
+/// The new replicas of an update that is waiting for promotion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Canary {
-    /// They are of this revision or a later one.
+    /// Replicas of this revision or later are canaries.
     pub revision: u64,
-    /// Their share of the clients.
+    /// The share of clients that is sent to the canaries.
     pub share: Ratio,
 }
 
-/// What a router must know beside the services.
+/// The information that a router needs apart from the services.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RoutingView {
-    /// What operators have set.
+    /// The settings made by operators.
     pub routing: Routing,
-    /// What an authority is answered when it looks, by the name that a certificate is ordered for.
+    /// The key authorizations of pending ACME challenges, by domain name.
     pub challenges: BTreeMap<String, String>,
-    /// Whether this node answers for no route.
+    /// Whether routing is disabled on this node.
     pub is_off: bool,
 }
 
@@ -142,36 +146,36 @@ pub struct RoutingView {
 pub struct ServiceNetworkView {
     /// The network.
     pub network: NetworkId,
-    /// The service's address there.
+    /// The service's virtual IP in this network.
     pub vip: Option<Ipv4Addr>,
-    /// Its further names there.
+    /// Additional DNS names of the service in this network.
     pub aliases: Vec<String>,
-    /// Its tasks that take traffic, by address.
+    /// The tasks that serve traffic, sorted by address.
     pub endpoints: Vec<EndpointView>,
 }
 
-/// A task that takes traffic: running, healthy and not draining.
+/// A task that serves traffic: it is running, healthy and not draining.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EndpointView {
-    /// Its address.
+    /// The task's address.
     pub address: Ipv4Addr,
-    /// Its host name, such as `web.3`.
+    /// The task's host name, such as `web.3`.
     pub hostname: String,
-    /// Only of services that have routes.
+    /// Details for the router. Set only for services that have routes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<Replica>,
 }
 
-/// What a router must know of an endpoint.
+/// The information that a router needs about an endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Replica {
-    /// Where it runs.
+    /// The node on which the task runs.
     pub node: NodeId,
-    /// The number of the revision that it was made of.
+    /// The service revision from which the task was created.
     pub revision: u64,
 }
 
-/// A view, or what a node has gathered of one.
+/// A complete or partially received network view.
 pub type ViewItems = Items<ViewItem>;
 
 impl Delivered for ViewItem {
@@ -196,7 +200,8 @@ impl Delivered for ViewItem {
 }
 
 impl ServiceView {
-    /// The same service in parts of at most `most` endpoints: a large one does not fit one message.
+    /// Splits the service into chunks of at most `most` endpoints, because a large service does not
+    /// fit in one message.
     #[must_use]
     pub fn parts(&self, most: usize) -> Vec<Self> {
         let rest = self.bare();
@@ -217,14 +222,14 @@ impl ServiceView {
         parts
     }
 
-    /// The same service without endpoints.
+    /// Returns a copy without endpoints.
     pub(crate) fn bare(&self) -> Self {
         let bare = |part: &ServiceNetworkView| ServiceNetworkView { aliases: part.aliases.clone(), endpoints: Vec::new(), ..*part };
         let networks = self.networks.iter().map(bare).collect();
         Self { name: self.name.clone(), networks, ports: self.ports.clone(), routes: self.routes.clone(), ..*self }
     }
 
-    /// Takes in the next part of the same service.
+    /// Appends the endpoints from the next chunk of the same service.
     fn join(&mut self, part: &Self) {
         for (network, more) in self.networks.iter_mut().zip(&part.networks) {
             network.endpoints.extend(more.endpoints.iter().cloned());

@@ -1,5 +1,6 @@
-//! A host of the cluster: what its agent says of it, whether it is there, and its seat among the managers. Who writes which field is said by
-//! the steps in `change.rs`: no field has two writers.
+//! Nodes: their description, liveness and Raft membership.
+//!
+//! Each field has exactly one writer, defined by the steps in `change.rs`.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -7,37 +8,40 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Format, GenericPools, Meta, NodeId, NodeNetwork, NodeSpec, Reservation, Role, Timestamp};
 
-/// A host of the cluster.
+/// A member of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Node {
-    /// Version and times.
+    /// The object's version and timestamps.
     pub meta: Meta,
-    /// Its id.
+    /// The node's id.
     pub id: NodeId,
-    /// What users set.
+    /// The settings that users control.
     pub spec: NodeSpec,
-    /// What its agent says of the machine. Written by the dispatcher.
+    /// The agent's description of its host. Written by the dispatcher.
     pub description: NodeDescription,
-    /// Whether it is there. Written by the dispatcher and liveness.
+    /// The node's liveness. Written by the dispatcher and the liveness check.
     pub status: NodeStatus,
-    /// Its seat among the managers, when it has one.
+    /// The node's Raft membership, if it is in the Raft group.
     pub manager: Option<ManagerSeat>,
-    /// Its number in the overlay, from 1; unique. Written once, by allocate.
+    /// The node's unique overlay number, starting at 1. Written once by the allocator.
     pub number: Option<u16>,
-    /// What its agent says of its data path. Written by the dispatcher.
+    /// The network status that the agent reports. Written by the dispatcher.
     pub network: NodeNetwork,
 }
 
 impl Node {
-    /// How the warning about a service with tasks on failing nodes begins. Clients tell it from other warnings by this text.
+    /// The prefix of the warning about a service with tasks on nodes whose network is failing.
+    /// Clients recognize the warning by this text.
     pub const FAULT_WARNING: &str = "the network is failing";
 
-    /// Why containers on this node cannot be expected to carry traffic, if it reports such a fault.
+    /// Returns the reported fault, if any, that prevents containers on this node from serving
+    /// traffic.
     ///
-    /// A problem of the HTTP router, such as another web server on port 80, is no fault, because it does not affect the node's
-    /// containers. A node lists the router's problems last, so a report that begins with one contains nothing else. The report of a node
-    /// that is down is out of date and is ignored.
+    /// A problem with the HTTP router, such as another web server on port 80, is not a fault,
+    /// because it does not affect the node's containers. A node lists router problems last, so a
+    /// report that begins with one contains nothing else. The report of a node that is down is
+    /// stale and is ignored.
     #[must_use]
     pub fn network_fault(&self) -> Option<&str> {
         self.network.trouble.as_deref().filter(|text| self.status.state != NodeState::Down && !NodeNetwork::is_of_router(text))
@@ -45,24 +49,24 @@ impl Node {
 }
 
 impl NodeNetwork {
-    /// Whether a problem in `trouble` concerns only the HTTP router.
+    /// Returns whether a problem in `trouble` affects only the HTTP router.
     #[must_use]
     pub fn is_of_router(problem: &str) -> bool {
         ["the router ", "port "].iter().any(|start| problem.starts_with(start))
     }
 }
 
-/// A node's place in the Raft group.
+/// A node's membership in the Raft group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ManagerSeat {
-    /// Raft's id: the log index at which it was admitted, so never used twice (failures D3).
+    /// The Raft id. It is the log index at which the member was admitted, so it is never reused.
     pub raft_id: u64,
-    /// Address of its gRPC port.
+    /// The member's gRPC address.
     pub address: SocketAddr,
 }
 
-/// Operating system and processor.
+/// An operating system and CPU architecture.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Platform {
     /// Such as `linux`.
@@ -71,47 +75,48 @@ pub struct Platform {
     pub arch: String,
 }
 
-/// What a node's agent says of its machine.
+/// An agent's description of its host.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NodeDescription {
     /// Host name.
     pub hostname: String,
-    /// Operating system and processor.
+    /// The operating system and CPU architecture.
     pub platform: Platform,
-    /// What the machine has in all.
+    /// The host's total CPU and memory.
     pub capacity: Reservation,
     /// Version of the daemon.
     pub version: String,
-    /// Where other nodes send its overlay traffic to; none when it is not an IPv4 address.
+    /// The address to which other nodes send overlay traffic, or `None` if the node's address is
+    /// not IPv4.
     pub data_address: Option<Ipv4Addr>,
-    /// Generic resources that its administrator configured.
+    /// The generic resources that the host's administrator configured.
     #[serde(default)]
     pub generic: GenericPools,
-    /// The port of its registry. One without a registry keeps no content for others.
+    /// The port of the node's registry. A node without a registry stores no blobs for other nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registry: Option<u16>,
-    /// The newest stored words that its build knows.
+    /// The newest data format that the node's binary supports.
     #[serde(default, skip_serializing_if = "Format::is_first")]
     pub format: Format,
 }
 
-/// Whether a node is there.
+/// The liveness of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum NodeState {
-    /// Has not come yet, or not since the leader changed.
+    /// The node has not connected yet, or not since the leader changed.
     #[default]
     Unknown,
-    /// Its session is open.
+    /// The node has an open session.
     Ready,
-    /// Its session broke; the heartbeat grace runs. Nothing is stopped.
+    /// The session was lost and the heartbeat grace period is running. No tasks are stopped.
     Disconnected,
-    /// It did not come back within the grace; its tasks are replaced.
+    /// The node did not reconnect within the grace period. Its tasks are replaced.
     Down,
 }
 
 impl NodeState {
-    /// The word for users.
+    /// Returns the name shown to users.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -123,27 +128,29 @@ impl NodeState {
     }
 }
 
-/// A node's presence, as the managers see it.
+/// A node's liveness, as observed by the managers.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// Whether it is there.
+    /// The current state.
     pub state: NodeState,
-    /// Why, for people.
+    /// A human-readable reason for the state.
     pub message: String,
-    /// Address that its session comes from.
+    /// The remote address of the node's session.
     pub address: String,
-    /// Since when the state holds.
+    /// The time at which the node entered this state.
     pub since: Timestamp,
-    /// End of the newest certificate that it came with. An older one cannot be renewed once it has ended: it may be a copy.
+    /// The expiry time of the newest certificate that the node has presented. An older certificate
+    /// cannot be renewed after it expires, because it may be a copy.
     #[serde(default)]
     pub certified: Timestamp,
-    /// Whether its daemon ended in order, to be back soon: a restart or an upgrade. Its containers run on meanwhile.
+    /// Whether the daemon shut down cleanly for a restart or upgrade and is expected back soon. Its
+    /// containers keep running in the meantime.
     #[serde(default)]
     pub restarting: bool,
 }
 
 impl NodeSpec {
-    /// Whether the node answers for routes, and gets their keys.
+    /// Returns whether the node serves HTTP routes and receives their private keys.
     #[must_use]
     pub fn routes(&self) -> bool {
         self.labels.get(crate::route::ROUTER_LABEL).is_none_or(|value| value != "off")
@@ -151,19 +158,21 @@ impl NodeSpec {
 }
 
 impl Node {
-    /// Whether new tasks may be placed here: it is there and takes them.
+    /// Returns whether new tasks may be scheduled on the node, which requires it to be ready and
+    /// active.
     #[must_use]
     pub fn takes_tasks(&self) -> bool {
         self.status.state == NodeState::Ready && self.spec.availability == crate::Availability::Active
     }
 
-    /// Whether users want it to be a manager.
+    /// Returns whether the node's desired role is manager.
     #[must_use]
     pub fn is_manager(&self) -> bool {
         self.spec.role == Role::Manager
     }
 
-    /// The role that its certificate should have: a manager stays one until it has left the Raft group.
+    /// Returns the role that the node's certificate should have. A demoted node remains a manager
+    /// until it has left the Raft group.
     #[must_use]
     pub fn role(&self) -> Role {
         match (self.spec.role, &self.manager) {

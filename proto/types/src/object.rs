@@ -1,5 +1,8 @@
-//! The kinds of objects of the replicated state, in one list. A new kind is a row here and a type with `meta` and `id`; then the compiler
-//! names the places that need an answer of their own. Whoever cares for one kind only asks an object for it: `object.task()`.
+//! The kinds of objects in the replicated state.
+//!
+//! To add a kind, add a row to `kinds!` and a type with `meta` and `id` fields. The compiler then
+//! reports every match that must handle it. Code that needs only one kind can use an accessor such
+//! as `object.task()`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,27 +11,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Cluster, ClusterId, Named, NamedId, Network, NetworkId, Node, NodeId, Service, ServiceId, Task, TaskId, Timestamp};
 
-/// The log index at which an object last changed. Updates name the one they expect.
+/// The log index at which an object last changed. An update specifies the version that it expects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Version(pub u64);
 
-/// What every object has. Set by apply alone.
+/// The metadata of an object. Only the state machine sets it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Meta {
     /// Log index of the last change.
     pub version: Version,
-    /// Time of the entry that made it.
+    /// The timestamp of the entry that created the object.
     pub created: Timestamp,
-    /// Time of the entry that last changed it.
+    /// The timestamp of the entry that last changed the object.
     pub updated: Timestamp,
 }
 
-/// Each row is a type, the type of its id, and its noun: for people, and to ask an object for it.
+/// Defines the object enums. Each row has a type, its id type, and a noun that is used both in
+/// messages and as the accessor's name.
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident($id:ident) $noun:ident;)+) => {
-        /// Names one object.
+        /// The kind and id of an object.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
         pub enum ObjectKey {
             $($(#[$doc])* $kind($id),)+
@@ -40,14 +44,14 @@ macro_rules! kinds {
             $($(#[$doc])* $kind,)+
         }
 
-        /// Any object, shared.
+        /// A shared reference to an object of any kind.
         #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
         pub enum Object {
             $($(#[$doc])* $kind(Arc<$kind>),)+
         }
 
         impl Object {
-            /// Its key.
+            /// Returns the object's key.
             #[must_use]
             pub fn key(&self) -> ObjectKey {
                 match self {
@@ -55,7 +59,7 @@ macro_rules! kinds {
                 }
             }
 
-            /// Its version and times.
+            /// Returns the object's version and timestamps.
             #[must_use]
             pub fn meta(&self) -> Meta {
                 match self {
@@ -64,7 +68,7 @@ macro_rules! kinds {
             }
 
             $(
-                #[doc = concat!("The ", stringify!($noun), ", when it is one.")]
+                #[doc = concat!("Returns the ", stringify!($noun), ", if this object is of that kind.")]
                 #[must_use]
                 pub fn $noun(&self) -> Option<&$kind> {
                     if let Self::$kind(object) = self { Some(object) } else { None }
@@ -73,7 +77,7 @@ macro_rules! kinds {
         }
 
         impl ObjectKey {
-            /// The whole id, without its kind.
+            /// Returns the full id, without the kind.
             #[must_use]
             pub fn id(self) -> String {
                 match self {
@@ -81,7 +85,7 @@ macro_rules! kinds {
                 }
             }
 
-            /// Its kind.
+            /// Returns the kind.
             #[must_use]
             pub fn kind(self) -> ObjectKind {
                 match self {
@@ -91,7 +95,7 @@ macro_rules! kinds {
         }
 
         impl ObjectKind {
-            /// The noun for people.
+            /// Returns the name of the kind as shown to users.
             #[must_use]
             pub fn noun(self) -> &'static str {
                 match self {
@@ -121,6 +125,6 @@ kinds! {
     Task(TaskId) task;
     /// A network.
     Network(NetworkId) network;
-    /// Something that users keep under a name.
+    /// A named object, such as a secret or a volume.
     Named(NamedId) object;
 }

@@ -1,4 +1,4 @@
-//! Where tasks may run, where they would rather run, and the resources that are no CPU and no memory.
+//! Placement constraints and preferences, generic resources, and the policy for node loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,26 +9,29 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Constraint, Platform};
 
-/// Where the tasks of a service may run, and where they would rather.
+/// The rules for where a service's tasks must and should run.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Placement {
-    /// All must hold.
+    /// The constraints, all of which a node must satisfy.
     pub constraints: Vec<Constraint>,
-    /// Most tasks of the service on one node; 0 is no limit.
+    /// The maximum number of the service's tasks on one node, or 0 for no limit.
     pub max_per_node: u64,
-    /// Labels over whose values the tasks are spread, the most important first: `node.labels.zone`. Nodes without the label are one group.
+    /// The labels over whose values tasks are spread, such as `node.labels.zone`, in order of
+    /// priority. Nodes without the label form one group.
     pub preferences: Vec<String>,
-    /// Wishes that are weighed, not required.
+    /// Weighted preferences that are not required to hold.
     pub affinities: Vec<Affinity>,
     /// How nodes that are otherwise equal are ranked.
     pub ranking: Ranking,
     /// The platforms that the user allows; empty for any.
     pub platforms: Vec<Platform>,
-    /// Whether its running tasks move to nodes that join or return, until they are spread evenly. Only `cluster rebalance` does otherwise.
+    /// Whether running tasks move to nodes that join or return, until they are spread evenly. If
+    /// false, only `cluster rebalance` moves them.
     pub auto_rebalance: bool,
-    /// The platforms of the pinned image; empty when they are not known. Only managers set this field, and clients never see it, so
-    /// it cannot be confused with the user's `platforms` when the image changes.
+    /// The platforms of the pinned image; empty when they are not known. Only managers set this
+    /// field, and clients never see it, so it cannot be confused with the user's `platforms` when
+    /// the image changes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub image_platforms: Vec<Platform>,
 }
@@ -37,37 +40,39 @@ pub struct Placement {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Ranking {
-    /// The one with the larger free share of what tasks reserve comes first.
+    /// Prefers the node with the largest unreserved share of its resources.
     #[default]
     Spread,
-    /// The one with the smaller free share that still fits comes first.
+    /// Prefers the node with the smallest unreserved share on which the task still fits.
     Binpack,
 }
 
-/// A wish for or against nodes: those that meet it gain or lose `weight`. Prints and parses as `service==db`, `service!=db` or as a
-/// constraint, with `:WEIGHT` behind (default 50).
+/// A weighted preference for or against nodes. A matching node gains or loses `weight`.
+///
+/// The text form is `service==db`, `service!=db` or a constraint, optionally followed by `:WEIGHT`
+/// (default 50).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Affinity {
-    /// What is wished.
+    /// The condition that nodes are tested for.
     pub target: AffinityTarget,
-    /// 1 to 100.
+    /// The weight, from 1 to 100.
     pub weight: u8,
 }
 
-/// What an affinity is about.
+/// The condition of an affinity.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AffinityTarget {
-    /// To be beside tasks of a service, named or by an id.
+    /// Prefers nodes that run tasks of the service with this name or id.
     With(String),
-    /// Not to be beside tasks of a service.
+    /// Avoids nodes that run tasks of this service.
     Without(String),
-    /// To be on a node that meets a constraint.
+    /// Prefers nodes that satisfy a constraint.
     Node(Constraint),
 }
 
-/// Weight of an affinity that names none.
+/// The weight of an affinity that does not specify one.
 const WEIGHT: u8 = 50;
 
 impl fmt::Display for Affinity {
@@ -87,13 +92,13 @@ impl FromStr for Affinity {
         let (wish, weight) = match text.rsplit_once(':') {
             Some((wish, weight)) if weight.bytes().all(|byte| byte.is_ascii_digit()) && !weight.is_empty() => {
                 let weight = weight.parse().ok().filter(|weight| (1..=100).contains(weight));
-                (wish, weight.ok_or_else(|| format!("`{text}`: the weight must be 1 to 100"))?)
+                (wish, weight.ok_or_else(|| format!("`{text}`: the weight must be between 1 and 100"))?)
             }
             Some(_) | None => (text, WEIGHT),
         };
         let service = wish.trim().strip_prefix("service").map(str::trim_start);
         let named = |name: &str| match name.trim() {
-            "" => Err(format!("`{text}` names no service")),
+            "" => Err(format!("`{text}` is missing a service name")),
             name => Ok(name.to_owned()),
         };
         let target = match service.map(|rest| (rest.strip_prefix("=="), rest.strip_prefix("!="))) {
@@ -105,39 +110,42 @@ impl FromStr for Affinity {
     }
 }
 
-/// What a node has of one kind of generic resource.
+/// A node's supply of one kind of generic resource.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum GenericPool {
-    /// So many, all alike.
+    /// A number of interchangeable instances.
     Count(u64),
-    /// These, each of which is given to one task: names, paths of devices such as `/dev/dri0`, or CDI names such as `vendor.com/gpu=0`.
+    /// Named instances, each of which is granted to one task: plain names, device paths such as
+    /// `/dev/dri0`, or CDI names such as `vendor.com/gpu=0`.
     Named(BTreeSet<String>),
 }
 
 /// Generic resources by kind, such as `gpu`.
 pub type GenericPools = BTreeMap<String, GenericPool>;
 
-/// How much of each kind a task asks for.
+/// The number of instances of each kind that a task requests.
 pub type GenericNeeds = BTreeMap<String, u64>;
 
-/// Which instances a task was given, by kind. A kind that is only counted has names `0`, `1`, … of no meaning but their number.
+/// The instances granted to a task, by kind. Instances of a counted kind have the placeholder names
+/// `0`, `1` and so on.
 pub type GenericGrant = BTreeMap<String, Vec<String>>;
 
-/// What happens to a service's tasks on a node that is lost.
+/// The policy for a service's tasks when their node is lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "lowercase")]
 pub enum NodeLoss {
-    /// They are waited for, however long; a user may remove the node.
+    /// Waits indefinitely for the node to return or be removed.
     Keep,
-    /// They are replaced when the node has been down for this long.
+    /// Replaces the tasks once the node has been down for a given time.
     Replace {
-        /// Counted from when the node is called down.
+        /// The delay, measured from when the node is marked down.
         after: Duration,
     },
-    /// The same, also when the node has a volume of theirs: the replacement begins with an empty one.
+    /// Like `Replace`, but also replaces tasks that have a volume on the node. The replacement
+    /// starts with an empty volume.
     Fresh {
-        /// Counted from when the node is called down.
+        /// The delay, measured from when the node is marked down.
         after: Duration,
     },
 }

@@ -1,7 +1,7 @@
-//! Updates of services: how they are asked for, how they go, and which specs a service has had.
+//! Rolling updates: their configuration and status, and the revision history of a service.
 //!
-//! Defaults are swarm's, plus a progress deadline and canaries. What follows from them is decided in
-//! `cluster-decide`.
+//! The defaults are the same as in Swarm. Progress deadlines and canaries are extensions.
+//! `cluster-decide` implements the behavior.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,37 +10,37 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Timestamp, Version};
 
-/// In which order an update replaces a task.
+/// The order in which an update replaces a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum UpdateOrder {
     /// The old task stops, then the new one starts.
     #[default]
     StopFirst,
-    /// The new task runs, then the old one stops.
+    /// The new task starts, then the old one stops.
     StartFirst,
 }
 
-/// What happens when more tasks of an update fail than it allows.
+/// The action to take when an update exceeds its allowed failures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FailureAction {
-    /// It stops where it is.
+    /// Pauses the update.
     #[default]
     Pause,
-    /// It goes on.
+    /// Continues the update.
     Continue,
-    /// The service goes back to the spec before. Of a rollback: it pauses.
+    /// Rolls the service back to its previous spec. A failing rollback is paused instead.
     Rollback,
 }
 
-/// A share in thousandths, 0 to 1000.
+/// A ratio in thousandths, from 0 to 1000.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Ratio(pub u32);
 
 impl Ratio {
-    /// Whether `part` of `whole` is more than this share.
+    /// Returns whether `part / whole` is greater than this ratio.
     #[must_use]
     pub fn is_exceeded(self, part: u64, whole: u64) -> bool {
         u128::from(part) * 1000 > u128::from(whole) * u128::from(self.0)
@@ -53,36 +53,40 @@ impl fmt::Display for Ratio {
     }
 }
 
-/// How a change of the task spec is rolled out, or taken back.
+/// The configuration of a rolling update or rollback.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct UpdateConfig {
-    /// Slots replaced at the same time; 0 is all.
+    /// The number of slots to replace at the same time, or 0 for all.
     pub parallelism: u64,
     /// Pause between two batches.
     pub delay: Duration,
     /// Order within a slot.
     pub order: UpdateOrder,
-    /// A new task that ends within this time after it ran has failed. Swarm: 5 s.
+    /// The monitor period. A new task that exits within this time after it starts counts as failed.
+    /// Swarm's default is 5 s.
     pub monitor: Duration,
-    /// What happens on too many failures.
+    /// The action to take after too many failures.
     pub failure_action: FailureAction,
-    /// Failures that are borne, as a share of the places that the update replaces.
+    /// The tolerated failures, as a fraction of the slots that the update replaces.
     pub max_failure_ratio: Ratio,
-    /// An update that makes no progress for this long has failed. Kubernetes: 10 min.
+    /// The time without progress after which the update fails. The default in Kubernetes is 10
+    /// minutes.
     pub progress_deadline: Duration,
-    /// The first so many places are updated, then the update waits to be promoted; 0 does not wait.
+    /// The number of slots to update before waiting for promotion, or 0 to not wait.
     pub canary: u64,
-    /// The share of the clients of routes that the canaries get; that of any other replica when absent.
+    /// The share of route clients that is sent to the canaries. If absent, a canary gets the same
+    /// share as any other replica.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub canary_share: Option<Ratio>,
-    /// For so long the canaries' answers are compared with the others'; then they are promoted or taken back.
+    /// The duration of the canary analysis, which compares the canaries' responses with those of
+    /// the other replicas and then promotes or rolls back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub judge: Option<Duration>,
 }
 
 impl UpdateConfig {
-    /// The same with the canaries of another.
+    /// Returns this configuration with the canary settings of `other`.
     #[must_use]
     pub fn with_canaries_of(self, other: Self) -> Self {
         Self { canary: other.canary, canary_share: other.canary_share, judge: other.judge, ..self }
@@ -106,62 +110,70 @@ impl Default for UpdateConfig {
     }
 }
 
-/// How an update goes. Written by the rollout, and by users who pause, resume or promote it.
+/// The status of an update. Written by the rollout, and by users who pause, resume or promote it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct UpdateStatus {
-    /// Where it is.
+    /// The current state.
     pub state: UpdateState,
-    /// The spec version that it rolls out.
+    /// The spec version that is being rolled out.
     pub target: Version,
-    /// When it began.
+    /// The start time.
     pub started: Timestamp,
-    /// When it ended.
+    /// The completion time.
     pub completed: Option<Timestamp>,
-    /// The next batch starts no earlier (the delay between batches).
+    /// The earliest start of the next batch, which implements the delay between batches.
     pub not_before: Option<Timestamp>,
-    /// For people.
+    /// A human-readable description of the status.
     pub message: String,
-    /// How many places it replaces: the whole that the failure ratio is a share of.
+    /// The number of slots that the update replaces, which is the denominator of the failure ratio.
     #[serde(default)]
     pub places: u64,
-    /// How many of its tasks failed within the monitor time.
+    /// The number of new tasks that failed within the monitor period.
     #[serde(default)]
     pub failed: u64,
-    /// When it last made progress: from there the progress deadline runs.
+    /// The time of the last progress, from which the progress deadline is measured.
     #[serde(default)]
     pub progressed: Timestamp,
-    /// Whether its canaries were promoted.
+    /// Whether the canaries were promoted.
     #[serde(default)]
     pub promoted: bool,
-    /// The last spec version that ran everywhere before it: where its rollback goes. What is newer and of the target's template, it made.
+    /// The last spec version that was fully rolled out before this update, which is the rollback
+    /// target. Tasks that are newer and match the target's template belong to this update.
     #[serde(default)]
     pub base: Version,
-    /// What it goes by when that is not `update` of its spec: a rollback goes by `rollback` of the spec that it leaves.
+    /// The configuration to use instead of the spec's `update`. A rollback uses the `rollback`
+    /// settings of the spec that it replaces.
     #[serde(default)]
     pub config: Option<UpdateConfig>,
-    /// Tasks whose end was reported up to this log index are counted: none counts twice, whoever leads.
+    /// The log index up to which task exits have been counted. It prevents double counting, even
+    /// across leader changes.
     #[serde(default)]
     pub counted: Version,
-    /// Failures up to this log index are forgiven: where it began, or was resumed.
+    /// The log index at which the update started or was last resumed. Failures up to this index are
+    /// ignored.
     #[serde(default)]
     pub forgiven: Version,
-    /// Tasks made before that do not run are no longer waited for: the progress deadline passed, and that was borne.
+    /// The time at which a missed progress deadline was tolerated. The update no longer waits for
+    /// older tasks that are not running.
     #[serde(default)]
     pub given_up: Timestamp,
-    /// The log index at which a user last steered it. Set by apply, which refuses a status that has not seen it.
+    /// The log index of the last pause, resume or promotion by a user. The state machine sets it,
+    /// and rejects a status that was computed before it.
     #[serde(default)]
     pub steered: Version,
-    /// Whether its first batch has shown that its tasks live: before that no other place is touched.
+    /// Whether the first batch has shown that the new tasks stay up. No other slot is updated until
+    /// then.
     #[serde(default)]
     pub proven: bool,
-    /// What the comparison of its canaries came to, with the figures.
+    /// The result of the canary analysis, including the measurements.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verdict: Option<String>,
 }
 
 impl UpdateStatus {
-    /// What the message adds for a reader who is told the state: `update completed` says nothing more, `update paused: why` says why.
+    /// Returns the message without the part that repeats the state. For example, `update completed`
+    /// becomes empty and `update paused: why` becomes `why`.
     #[must_use]
     pub fn detail(&self) -> &str {
         let word = match self.state {
@@ -176,29 +188,29 @@ impl UpdateStatus {
     }
 }
 
-/// Where an update is. Swarm's states, and one for canaries.
+/// The state of an update. These are Swarm's states, plus one for canaries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum UpdateState {
     /// Tasks are being replaced.
     #[default]
     Updating,
-    /// Its canaries run; it waits to be promoted.
+    /// The canaries are running, and the update is waiting for promotion.
     Canary,
-    /// It stopped, by its failure action or by a user.
+    /// The update was paused by its failure action or by a user.
     Paused,
-    /// All tasks are of the new spec.
+    /// All tasks use the new spec.
     Completed,
-    /// Tasks are being replaced by those of an earlier spec.
+    /// Tasks are being replaced with tasks of an earlier spec.
     RollbackStarted,
-    /// The rollback stopped.
+    /// The rollback is paused.
     RollbackPaused,
-    /// All tasks are of the earlier spec.
+    /// All tasks use the earlier spec.
     RollbackCompleted,
 }
 
 impl UpdateState {
-    /// The word for users, as docker's `UpdateStatus.State` has it.
+    /// Returns the name shown to users, as in Docker's `UpdateStatus.State`.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -212,81 +224,81 @@ impl UpdateState {
         }
     }
 
-    /// Whether it goes back to an earlier spec.
+    /// Returns whether this is a rollback state.
     #[must_use]
     pub fn is_rollback(self) -> bool {
         matches!(self, Self::RollbackStarted | Self::RollbackPaused | Self::RollbackCompleted)
     }
 
-    /// Whether it is over.
+    /// Returns whether the update or rollback has completed.
     #[must_use]
     pub fn is_completed(self) -> bool {
         matches!(self, Self::Completed | Self::RollbackCompleted)
     }
 
-    /// Whether it waits for a user.
+    /// Returns whether the update is waiting for a user to resume or promote it.
     #[must_use]
     pub fn is_held(self) -> bool {
         matches!(self, Self::Paused | Self::Canary | Self::RollbackPaused)
     }
 
-    /// Whether tasks are being replaced now.
+    /// Returns whether tasks are currently being replaced.
     #[must_use]
     pub fn is_running(self) -> bool {
         matches!(self, Self::Updating | Self::RollbackStarted)
     }
 }
 
-/// What a user tells a running update.
+/// An action that a user takes on an update in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Steer {
-    /// Stop where it is.
+    /// Pauses the update.
     Pause,
-    /// Go on; failures so far are forgiven.
+    /// Resumes the update and ignores the failures so far.
     Resume,
-    /// The canaries are good: go on with the rest.
+    /// Accepts the canaries and updates the remaining slots.
     Promote,
 }
 
-/// Who changed a service, and why: words of the user, taken into the history.
+/// The author and message of a change, as recorded in the history.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Author {
-    /// Who, such as `operator` or `rollout`.
+    /// The author, such as `operator` or `rollout`.
     pub by: String,
-    /// Why (`--message`); empty when nothing was said.
+    /// The message from `--message`, or empty if none was given.
     pub message: String,
 }
 
-/// One spec that a service had, however many tasks of it.
+/// One entry in a service's spec history. Scaling does not create a revision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Revision {
-    /// 1, 2, 3 … within the service.
+    /// The revision number within the service, starting at 1.
     pub number: u64,
-    /// Names the spec; the state keeps it while it is in the history.
+    /// The spec version. The state keeps the spec as long as it is in the history.
     pub spec_version: Version,
-    /// When it was written.
+    /// The time at which the revision was created.
     pub at: Timestamp,
-    /// Who wrote it.
+    /// The author and message of the change.
     pub author: Author,
-    /// The number of the revision whose spec it repeats, when it is a rollback.
+    /// For a rollback, the number of the revision that it restores.
     pub restores: Option<u64>,
-    /// How it was scaled last, if it was: that makes no revision of its own.
+    /// The last scaling of this revision, if any.
     #[serde(default)]
     pub scaled: Option<Scaling>,
 }
 
-/// Another number of tasks for the same spec.
+/// A change to the number of tasks that leaves the rest of the spec unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scaling {
-    /// How many.
+    /// The new number of tasks.
     pub tasks: u64,
-    /// Since when.
+    /// The time of the change.
     pub at: Timestamp,
-    /// Who asked for it.
+    /// The author and message of the change.
     pub author: Author,
 }
 

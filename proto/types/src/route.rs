@@ -1,7 +1,7 @@
-//! Routes: which requests of the world lead to a service, on whatever host they come in, and what is done to them on the way.
+//! HTTP routes, which map external requests on any host to a service and apply middleware to them.
 //!
-//! A route has one text, `https://HOST/PATH,OPTION,…`, which people write and read and which goes over the wire. Whether a route can be is judged by
-//! `decide::validate`; `cluster-router` carries it out.
+//! A route has a single text form, `https://HOST/PATH,OPTION,…`, that is used both by users and on
+//! the wire. `decide::validate` validates routes, and `cluster-router` serves them.
 
 mod middleware;
 mod options;
@@ -21,56 +21,60 @@ pub use self::rule::{Matcher, Rule};
 pub use self::traffic::{Answers, RouteTraffic, TIME_BOUNDS};
 use crate::duration;
 
-/// The port of a container that a route leads to when it names none.
+/// The container port of a route that does not specify one.
 pub const USUAL_PORT: u16 = 80;
-/// The host of a route that takes requests for every name.
+/// The host pattern that matches every host name.
 pub const ANY_HOST: &str = "*";
-/// The cookie of `sticky`, unless another is named.
+/// The default cookie name for `sticky`.
 pub const STICKY_COOKIE: &str = "cluster-replica";
-/// The label in which a compose file's `expose` reaches the managers, for Traefik's labels that name no port.
+/// The label that passes a Compose file's `expose` port to the managers, for Traefik labels that
+/// specify no port.
 pub const EXPOSED_LABEL: &str = "cluster.exposed-port";
-/// The user and group of routers. Neither Debian nor systemd gives this number to anybody.
+/// The user and group id of router processes. Neither Debian nor systemd allocates this number.
 pub const ROUTER_USER: u32 = 60_750;
-/// Bytes of a pattern once it is compiled.
+/// The maximum size of a compiled regular expression.
 pub const PATTERN_BYTES: usize = 256 << 10;
-/// How long a replica that is to stop may go on answering, unless a route says otherwise.
+/// How long a stopping replica may continue to serve requests, unless the route overrides it.
 const DRAIN: Duration = Duration::from_secs(30);
 
-/// A host and the part of its paths that a service answers.
+/// A host name and path prefix that a service serves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Route {
-    /// Where requests come in.
+    /// The scheme on which requests are accepted.
     pub scheme: Scheme,
-    /// In small letters. `*.example.com` stands for all hosts with one label more.
+    /// The host name, in lower case. `*.example.com` matches every host with exactly one more
+    /// label.
     pub host: String,
-    /// All that is below, by whole segments; `/` is everything.
+    /// The path prefix, matched by whole segments. `/` matches every path.
     pub path: String,
-    /// What else a request must be like, in the words of a [`Rule`].
+    /// An additional condition on requests, in [`Rule`] syntax.
     pub rule: Option<String>,
-    /// Of two routes that take a request, the one with more gets it.
+    /// The priority. If two routes match a request, the one with the higher priority wins.
     pub priority: Option<u32>,
-    /// Whether only other routes come here, for `forward-auth` and `error-page`.
+    /// Whether the route is reachable only from other routes, through `forward-auth` and
+    /// `error-page`.
     pub is_internal: bool,
-    /// Where the containers answer.
+    /// The port on which the containers listen.
     pub port: u16,
-    /// What they speak there.
+    /// The protocol that the containers use on that port.
     pub protocol: AppProtocol,
-    /// The cookie that keeps a client at one replica.
+    /// The name of the cookie that pins a client to one replica.
     pub sticky: Option<String>,
-    /// How long a replica may take to begin its answer; zero is for ever.
+    /// The time within which a replica must start its response, or zero for no limit.
     pub timeout: Option<Duration>,
-    /// How long a replica that is to stop may go on answering.
+    /// How long a stopping replica may continue to serve requests.
     pub drain: Option<Duration>,
-    /// Names that certificates are wanted for beside the host.
+    /// Additional domain names for which to obtain certificates.
     pub certificates: Vec<String>,
-    /// What is done to each request.
+    /// The middleware applied to each request.
     pub chain: Chain,
-    /// The router in the service's `traefik.*` labels that it was made of.
+    /// The name of the router in the service's `traefik.*` labels from which this route was
+    /// generated.
     pub label: Option<String>,
 }
 
-/// Where requests come in.
+/// The scheme on which a route accepts requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Scheme {
@@ -80,23 +84,23 @@ pub enum Scheme {
     Https,
 }
 
-/// What a container speaks.
+/// The protocol between the router and a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AppProtocol {
-    /// HTTP/1.1, and HTTP/2 for calls of gRPC.
+    /// HTTP/1.1, or HTTP/2 for gRPC requests.
     Http,
     /// HTTP/2 without TLS.
     H2c,
-    /// HTTP/1.1 within TLS, with any certificate.
+    /// HTTP/1.1 over TLS, without certificate verification.
     Https,
 }
 
-/// The words of an enum, both ways.
+/// Implements conversion of an enum to and from its text form.
 macro_rules! words {
     ($type:ty, $noun:literal: $($variant:ident = $word:literal),+) => {
         impl $type {
-            /// As it is written.
+            /// Returns the text form.
             #[must_use]
             pub fn word(self) -> &'static str {
                 match self {
@@ -111,7 +115,7 @@ macro_rules! words {
             fn from_str(text: &str) -> Result<Self, String> {
                 match text {
                     $($word => Ok(Self::$variant),)+
-                    _ => Err(format!("`{text}` is no {}: use {}", $noun, [$($word),+].join(" or "))),
+                    _ => Err(format!("`{text}` is not a valid {}: use {}", $noun, [$($word),+].join(" or "))),
                 }
             }
         }
@@ -123,10 +127,10 @@ words!(Scheme, "scheme": Http = "http", Https = "https");
 words!(AppProtocol, "protocol": Http = "http", H2c = "h2c", Https = "https");
 
 impl Scheme {
-    /// Both.
+    /// All schemes.
     pub const ALL: [Self; 2] = [Self::Http, Self::Https];
 
-    /// Where every host answers.
+    /// Returns the port on which every host serves this scheme.
     #[must_use]
     pub fn port(self) -> u16 {
         match self {
@@ -137,7 +141,7 @@ impl Scheme {
 }
 
 impl Route {
-    /// All paths of a host, without options.
+    /// Creates a route for all paths of `host`, with default options.
     #[must_use]
     pub fn new(scheme: Scheme, host: &str) -> Self {
         Self {
@@ -158,25 +162,27 @@ impl Route {
         }
     }
 
-    /// Its text without options.
+    /// Returns the text form without options.
     #[must_use]
     pub fn url(&self) -> String {
         format!("{}://{}{}", self.scheme.word(), self.host, self.path.trim_end_matches('/'))
     }
 
-    /// What tells it from the other routes of its service, in lists and metrics.
+    /// Returns the name that distinguishes this route from the service's other routes in listings
+    /// and metrics.
     #[must_use]
     pub fn name(&self) -> String {
         self.rule.as_ref().map_or_else(|| self.url(), |rule| format!("{} if {rule}", self.url()))
     }
 
-    /// Which requests it takes. No two routes have the same.
+    /// Returns the fields that determine which requests the route matches. They are unique across
+    /// routes.
     #[must_use]
     pub fn claim(&self) -> (Scheme, &str, &str, Option<&str>) {
         (self.scheme, &self.host, &self.path, self.rule.as_deref())
     }
 
-    /// The names that it needs certificates for.
+    /// Returns the domain names for which the route needs certificates.
     pub fn certified(&self) -> impl Iterator<Item = &str> {
         let needs = self.scheme == Scheme::Https && !self.is_internal;
         [&self.host].into_iter().chain(&self.certificates).map(String::as_str).filter(move |name| needs && *name != ANY_HOST)
@@ -184,10 +190,10 @@ impl Route {
 
     fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
         match (key, value) {
-            ("port", _) => self.port = value.parse().map_err(|_| format!("`{value}` is no port: use 1 to 65535"))?,
+            ("port", _) => self.port = value.parse().map_err(|_| format!("`{value}` is not a valid port: use 1 to 65535"))?,
             ("protocol", _) => self.protocol = value.parse()?,
             ("rule", _) => self.rule = Some(value.to_owned()),
-            ("priority", _) => self.priority = Some(value.parse().map_err(|_| format!("`{value}` is no priority: use a number"))?),
+            ("priority", _) => self.priority = Some(value.parse().map_err(|_| format!("`{value}` is not a valid priority: use a number"))?),
             ("internal", "") => self.is_internal = true,
             ("sticky", "") => self.sticky = Some(STICKY_COOKIE.to_owned()),
             ("sticky", _) => self.sticky = Some(value.to_owned()),
@@ -223,19 +229,19 @@ impl Route {
     }
 }
 
-/// How long a replica with these routes may go on answering when it is to stop.
+/// Returns how long a stopping replica with these routes may continue to serve requests.
 #[must_use]
 pub fn drain_limit(routes: &[Route]) -> Duration {
     routes.iter().filter_map(|route| route.drain).max().unwrap_or(DRAIN)
 }
 
-/// The wildcard that stands for a host too.
+/// Returns the wildcard name that covers `host`.
 #[must_use]
 pub fn wildcard_of(host: &str) -> Option<String> {
     host.split_once('.').map(|(_, rest)| format!("*.{rest}"))
 }
 
-/// Whether a name, which may be a wildcard, stands for a host.
+/// Returns whether `name`, which may be a wildcard, matches `host`.
 #[must_use]
 pub fn covers(name: &str, host: &str) -> bool {
     name == host || name.strip_prefix("*.").is_some_and(|rest| host.split_once('.').is_some_and(|(_, theirs)| theirs == rest))
@@ -253,10 +259,10 @@ impl FromStr for Route {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (url, rest) = text.split_once(',').unwrap_or((text, ""));
-        let (scheme, place) = url.trim().split_once("://").ok_or_else(|| format!("a route begins with its scheme: write https://{url}"))?;
+        let (scheme, place) = url.trim().split_once("://").ok_or_else(|| format!("a route must start with a scheme: write https://{url}"))?;
         let (host, path) = place.split_once('/').unwrap_or((place, ""));
         if let Some((host, port)) = host.split_once(':') {
-            return Err(format!("hosts answer on ports 80 and 443; for the port of the containers write {scheme}://{host},port={port}"));
+            return Err(format!("routes are served on ports 80 and 443; to set the container port, write {scheme}://{host},port={port}"));
         }
         let mut route = Self { path: format!("/{}", path.trim_end_matches('/')), ..Self::new(scheme.parse()?, host) };
         options::read(rest)?.iter().try_for_each(|(key, value)| route.set(key, value))?;
@@ -294,7 +300,7 @@ mod tests {
             ("shop.example", "write https://shop.example"),
             ("ftp://shop.example", "http or https"),
             ("http://shop.example:8080", "http://shop.example,port=8080"),
-            ("http://shop.example,port=x", "no port"),
+            ("http://shop.example,port=x", "not a valid port"),
             ("http://shop.example,gzip", "compress"),
             ("http://shop.example,allow", "allow=ADDRESS"),
             ("http://shop.example,rule=\"a", "quote"),

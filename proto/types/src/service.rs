@@ -1,4 +1,6 @@
-//! A service: what users want of it, and what the cluster made of that. Who writes which field is said by the steps in `change.rs`.
+//! Services: the user's spec and the state that the cluster derives from it.
+//!
+//! The steps in `change.rs` define which component writes each field.
 
 use std::sync::Arc;
 
@@ -12,44 +14,48 @@ use crate::{
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Service {
-    /// Version and times.
+    /// The object's version and timestamps.
     pub meta: Meta,
-    /// Its id.
+    /// The service's id.
     pub id: ServiceId,
-    /// What users want.
+    /// The desired configuration.
     pub spec: Arc<ServiceSpec>,
-    /// Log index at which `spec` last became another, in whatever part. Tasks name the one they were made from; a task whose spec has the
-    /// same task template and ports as the current one need not be replaced. Set by apply.
+    /// The log index at which any part of `spec` last changed. Each task records the version from
+    /// which it was created, and need not be replaced if that version has the same task template
+    /// and ports as the current one. Set by the state machine.
     pub spec_version: Version,
-    /// The specs that it has had, the current one last; at most `limits::REVISIONS`. Set by apply.
+    /// The revisions, with the current one last, up to `limits::REVISION_HISTORY`. Set by the state
+    /// machine.
     pub history: Vec<Revision>,
-    /// Who wrote the current spec. A writer sets it along with the spec; apply takes it into the history.
+    /// The author of the current spec. A writer sets it together with the spec, and the state
+    /// machine copies it to the history.
     pub author: Author,
-    /// How the last update goes. Written by the rollout.
+    /// The status of the last update. Written by the rollout.
     pub update: Option<UpdateStatus>,
-    /// What it was given: addresses and ports. Written by allocate.
+    /// The allocated addresses and ports. Written by the allocator.
     pub endpoint: Endpoint,
-    /// How its runs go, when it is a job. Written by the orchestrator.
+    /// The job status, if the service is a job. Written by the orchestrator.
     pub job: Option<JobStatus>,
-    /// Why tasks of it find no node. Written by the scheduler.
+    /// The reasons that tasks cannot be scheduled. Written by the scheduler.
     #[serde(default)]
     pub unplaced: Vec<Unplaced>,
 }
 
-/// Why the tasks of one spec of a service find no node: said once for all of them, however many they are.
+/// The reason that the tasks of one spec version cannot be scheduled. It is stored once for all of
+/// those tasks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Unplaced {
-    /// That spec.
+    /// The spec version.
     pub spec_version: Version,
-    /// For people.
+    /// A human-readable explanation.
     pub reason: String,
-    /// Since when that is the reason.
+    /// The time since which this reason has applied.
     pub since: Timestamp,
 }
 
 impl Service {
-    /// One that has been asked for and is not in the state yet.
+    /// Creates a service that has not been added to the state yet.
     #[must_use]
     pub fn new(id: ServiceId, spec: ServiceSpec, author: Author) -> Self {
         Self {
@@ -66,14 +72,15 @@ impl Service {
         }
     }
 
-    /// The number of the revision that a spec version belongs to; that of the oldest for one that is forgotten.
+    /// Returns the number of the revision that contains a spec version. For a version that is no
+    /// longer in the history, returns the oldest revision.
     #[must_use]
     pub fn revision_of(&self, version: Version) -> u64 {
-        // A revision names the last version that it was scaled to.
+        // A revision records the spec version of its last scaling.
         self.history.iter().find(|revision| revision.spec_version >= version).map_or(0, |revision| revision.number)
     }
 
-    /// Whether its canaries wait for the leader's verdict.
+    /// Returns whether the canaries are waiting for the result of the leader's analysis.
     #[must_use]
     pub fn awaits_verdict(&self) -> bool {
         let waits =
@@ -81,20 +88,23 @@ impl Service {
         self.spec.update.judge.is_some() && self.update.as_ref().is_some_and(waits)
     }
 
-    /// Whether every host lets the world in to it: through a port, or a route.
+    /// Returns whether the service accepts external traffic on every host, through an ingress port
+    /// or a route.
     #[must_use]
     pub fn faces_world(&self) -> bool {
         !self.endpoint.ports.is_empty() || !self.spec.routes.is_empty()
     }
 
-    /// Why a task of it finds no node, when that is the reason of all that are like it.
+    /// Returns why `task` cannot be scheduled, if the reason is shared by all tasks of its spec
+    /// version.
     #[must_use]
     pub fn why_unplaced(&self, task: &Task) -> Option<&Unplaced> {
         let waits = task.node.is_none() && task.is_wanted() && task.status.state < TaskState::Assigned;
         self.unplaced.iter().find(|unplaced| waits && unplaced.spec_version == task.spec_version)
     }
 
-    /// The spec of a successor in the place of a task. While an update waits for a user, nothing else brings its spec further.
+    /// Returns the spec version for the task that replaces `of`. While an update is waiting for a
+    /// user, a replacement keeps the old task's version so that the rollout does not advance.
     #[must_use]
     pub fn successor_version(&self, of: &Task) -> Version {
         let is_held = self.update.as_ref().is_some_and(|update| update.state.is_held());

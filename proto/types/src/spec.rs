@@ -1,5 +1,7 @@
-//! Specs: what users ask for. Fields and defaults mirror Docker's `ServiceSpec` and swarm's; only what
-//! is honoured has a field. Whether a spec makes sense is judged by `decide::validate`.
+//! Specs: the desired configuration of nodes, services and containers.
+//!
+//! The fields and defaults mirror Docker's `ServiceSpec`, but only supported options have a field.
+//! `decide::validate` validates specs.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -12,7 +14,7 @@ use crate::{
     Schedule, Timestamp, UpdateConfig, ValueMount, VolumeMount,
 };
 
-/// What a node is in the cluster.
+/// The role of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
@@ -24,7 +26,7 @@ pub enum Role {
 }
 
 impl Role {
-    /// The word for users.
+    /// Returns the name shown to users.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -34,21 +36,21 @@ impl Role {
     }
 }
 
-/// Whether a node takes tasks.
+/// Whether a node accepts tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Availability {
-    /// Takes new tasks.
+    /// Accepts new tasks.
     #[default]
     Active,
-    /// Keeps its tasks, takes no new ones.
+    /// Keeps its tasks but accepts no new ones.
     Pause,
-    /// Its tasks move away.
+    /// Moves its tasks to other nodes.
     Drain,
 }
 
 impl Availability {
-    /// The word for users.
+    /// Returns the name shown to users.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -59,28 +61,28 @@ impl Availability {
     }
 }
 
-/// What users may set of a node.
+/// The settings of a node that users control.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeSpec {
-    /// The role that it should have; its certificate follows.
+    /// The desired role. The node's certificate is updated to match.
     pub role: Role,
-    /// Whether it takes tasks.
+    /// Whether the node accepts tasks.
     pub availability: Availability,
     /// Labels for constraints (`node.labels.*`).
     pub labels: BTreeMap<String, String>,
-    /// How its tasks move away while it is drained.
+    /// The settings for draining the node.
     #[serde(default)]
     pub drain: DrainSpec,
 }
 
-/// How tasks move away from a node that is drained.
+/// The settings for moving tasks off a draining node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct DrainSpec {
-    /// Most tasks of one service that move at the same time; at least 1.
+    /// The maximum number of tasks of one service that move at the same time. At least 1.
     pub max_unavailable: u64,
-    /// From then on, what has not moved is stopped all the same.
+    /// The time after which the remaining tasks are stopped even if they have not moved.
     pub deadline: Option<Timestamp>,
 }
 
@@ -90,7 +92,7 @@ impl Default for DrainSpec {
     }
 }
 
-/// A service: one task template and how many of it.
+/// The desired configuration of a service: a task template and the number of tasks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ServiceSpec {
@@ -98,91 +100,91 @@ pub struct ServiceSpec {
     pub name: String,
     /// Labels of the service object (not of its containers).
     pub labels: BTreeMap<String, String>,
-    /// What each task is.
+    /// The task template.
     pub task: TaskSpec,
-    /// How many tasks. The variant cannot change.
+    /// The mode, which determines the number of tasks. The variant cannot change.
     pub mode: ServiceMode,
-    /// How a change is rolled out.
+    /// The rolling update settings.
     pub update: UpdateConfig,
-    /// How it is taken back.
+    /// The rollback settings.
     #[serde(default)]
     pub rollback: UpdateConfig,
-    /// When it runs by itself; jobs only.
+    /// The schedule. Only jobs can have one.
     #[serde(default)]
     pub schedule: Option<Schedule>,
     /// Published ports.
     pub ports: Vec<PublishedPort>,
-    /// How clients reach it.
+    /// How clients reach the service.
     pub endpoint: EndpointSpec,
-    /// What must have happened in other services before a task of it is placed.
+    /// The conditions that other services must meet before this service's tasks are scheduled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub depends_on: Vec<Dependency>,
-    /// Which requests of the world lead to it.
+    /// The HTTP routes to the service.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<Route>,
 }
 
-/// Something that must have happened in another service.
+/// A condition that another service must meet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Dependency {
     /// The name of the other service.
     pub service: String,
-    /// What.
+    /// The condition.
     pub condition: Condition,
 }
 
-/// What a service waits for.
+/// The state that a dependency must reach.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Condition {
-    /// One of its tasks runs.
+    /// One of its tasks is running.
     #[default]
     Started,
-    /// One of its tasks takes traffic.
+    /// One of its tasks is ready to serve traffic.
     Healthy,
     /// One of its tasks has completed.
     Completed,
 }
 
-/// How many tasks a service has.
+/// The mode of a service, which determines its number of tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "lowercase")]
 pub enum ServiceMode {
     /// A number of tasks, spread over the nodes.
     Replicated {
-        /// How many.
+        /// The number of tasks.
         replicas: u64,
     },
-    /// One task on each node that fits.
+    /// One task on each eligible node.
     Global,
-    /// Tasks that are to complete.
+    /// A number of tasks that run to completion.
     #[serde(rename = "replicated-job")]
     ReplicatedJob {
-        /// Most at the same time.
+        /// The maximum number of tasks that run at the same time.
         max_concurrent: u64,
-        /// How many are to complete in one run.
+        /// The number of tasks that must complete in one run.
         total: u64,
     },
-    /// One task on each node that fits, that is to complete.
+    /// One task on each eligible node, which runs to completion.
     #[serde(rename = "global-job")]
     GlobalJob,
 }
 
 impl ServiceMode {
-    /// Whether its tasks are to end.
+    /// Returns whether the tasks run to completion.
     #[must_use]
     pub fn is_job(self) -> bool {
         matches!(self, Self::ReplicatedJob { .. } | Self::GlobalJob)
     }
 
-    /// Whether its tasks belong to nodes, not to numbered slots.
+    /// Returns whether tasks are bound to nodes instead of numbered slots.
     #[must_use]
     pub fn is_global(self) -> bool {
         matches!(self, Self::Global | Self::GlobalJob)
     }
 
-    /// How many tasks it asks for; none when the nodes say so.
+    /// Returns the desired number of tasks, or `None` if it depends on the nodes.
     #[must_use]
     pub fn tasks(self) -> Option<u64> {
         match self {
@@ -192,7 +194,7 @@ impl ServiceMode {
         }
     }
 
-    /// The word for users.
+    /// Returns the name shown to users.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -205,12 +207,13 @@ impl ServiceMode {
 }
 
 impl ServiceSpec {
-    /// The ports that each task opens on its host.
+    /// Returns the ports that each task publishes on its host.
     pub fn host_ports(&self) -> impl Iterator<Item = &PublishedPort> {
         self.ports.iter().filter(|port| port.mode == PublishMode::Host)
     }
 
-    /// Those of them that only one task of a node can have. One that is chosen there is not known.
+    /// Returns the host ports with a fixed number, which only one task per node can use.
+    /// Automatically assigned ports are excluded.
     pub fn fixed_host_ports(&self) -> impl Iterator<Item = (u16, Protocol)> {
         self.host_ports().filter(|port| port.published != 0).map(|port| (port.published, port.protocol))
     }
@@ -234,44 +237,46 @@ impl Default for ServiceSpec {
     }
 }
 
-/// What each task of a service is: its container and its place.
+/// The template for a service's tasks: the container, its resources and its placement.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TaskSpec {
     /// The container.
     pub container: ContainerSpec,
-    /// What must be free on a node, and is then kept for the task.
+    /// The resources that must be free on a node and are reserved for the task.
     pub reservation: Reservation,
-    /// What the kernel holds the container to.
+    /// The resource limits that the kernel enforces.
     pub limits: Limits,
-    /// What happens when the container ends.
+    /// The policy for restarting the container after it exits.
     pub restart: RestartPolicy,
     /// Where tasks may run.
     pub placement: Placement,
     /// The network namespace of the container.
     pub network: NetworkMode,
-    /// The networks of a container that has a namespace of its own; the default one when none is named. The first is where its published
-    /// ports and its way out are.
+    /// The networks of a container that has its own network namespace. If empty, the default
+    /// network is used. Published ports and egress use the first network.
     pub networks: Vec<NetworkAttachment>,
-    /// Bumped by `service update --force`: a difference restarts tasks though nothing else changed.
+    /// A counter that `service update --force` increments to restart tasks when nothing else has
+    /// changed.
     pub force_update: u64,
-    /// Generic resources that each task is given.
+    /// The generic resources that each task requires.
     #[serde(default)]
     pub generic: GenericNeeds,
-    /// What happens when its node is lost.
+    /// The policy for when the task's node is lost.
     #[serde(default)]
     pub on_node_lost: NodeLoss,
 }
 
 impl TaskSpec {
-    /// The networks that the container takes part in: none with the host's network or none at all.
+    /// Returns the networks that the container attaches to. There are none unless the network mode
+    /// is `Default`.
     pub fn network_ids(&self) -> impl Iterator<Item = NetworkId> + '_ {
         let own = self.network == NetworkMode::Default;
         let default = (own && self.networks.is_empty()).then_some(DEFAULT_NETWORK);
         default.into_iter().chain(self.networks.iter().filter(move |_| own).map(|attachment| attachment.network))
     }
 
-    /// The service whose network the container shares, if it is a sidecar.
+    /// Returns the service whose network the container shares, if it is a sidecar.
     #[must_use]
     pub fn sidecar_of(&self) -> Option<&str> {
         match &self.network {
@@ -287,11 +292,11 @@ impl TaskSpec {
 pub struct ContainerSpec {
     /// Image reference as the user gave it.
     pub image: String,
-    /// Replaces the image's entrypoint, and drops its arguments, when given (`--entrypoint`).
+    /// Overrides the image's entrypoint and discards its arguments (`--entrypoint`).
     pub command: Option<Vec<String>>,
     /// Replaces the image's arguments (cmd) when not empty.
     pub args: Vec<String>,
-    /// `KEY=VALUE`, later than the image's.
+    /// Environment variables as `KEY=VALUE`, which override those of the image.
     pub env: Vec<String>,
     /// Working directory; the image's when absent.
     pub dir: Option<String>,
@@ -307,7 +312,7 @@ pub struct ContainerSpec {
     pub mounts: Vec<Mount>,
     /// Extra lines of `/etc/hosts`: `NAME:ADDRESS`.
     pub hosts: Vec<String>,
-    /// Name servers; the host's when empty.
+    /// DNS servers. If empty, the host's servers are used.
     pub dns: Vec<String>,
     /// Whether a small init is PID 1 (it reaps and forwards signals).
     pub init: bool,
@@ -317,44 +322,45 @@ pub struct ContainerSpec {
     pub no_new_privileges: bool,
     /// Capabilities beyond Docker's default set, such as `NET_ADMIN`.
     pub cap_add: Vec<String>,
-    /// Capabilities taken from Docker's default set; `ALL` takes all.
+    /// Capabilities to remove from Docker's default set. `ALL` removes all of them.
     pub cap_drop: Vec<String>,
     /// Resource limits of the process.
     pub ulimits: Vec<Ulimit>,
     /// Kernel parameters of the container's namespaces.
     pub sysctls: BTreeMap<String, String>,
-    /// Signal that asks it to stop; the image's, or SIGTERM, when absent.
+    /// The signal that stops the container. Defaults to the image's stop signal, or SIGTERM.
     pub stop_signal: Option<String>,
-    /// From the stop signal to SIGKILL. Swarm: 10 s.
+    /// The time between the stop signal and SIGKILL. Swarm's default is 10 s.
     pub stop_grace: Duration,
-    /// Whether it lives; one that does not is stopped and has failed.
+    /// The health check. A container that becomes unhealthy is stopped, and its task fails.
     #[serde(default)]
     pub health: HealthSpec,
-    /// Whether it takes traffic; one that does not stays, without traffic. Absent: the health check says.
+    /// The readiness check. A container that fails it keeps running but receives no traffic. If
+    /// absent, the health check determines readiness.
     #[serde(default)]
     pub readiness: Option<HealthSpec>,
-    /// Whether its process has a terminal.
+    /// Whether the process has a terminal.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tty: bool,
-    /// Whether its process has an input, for those who attach to it. It never ends.
+    /// Whether stdin is kept open for clients that attach. It is never closed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub interactive: bool,
-    /// Secrets and configs that it gets as files.
+    /// The secrets and configs that are mounted as files.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub values: Vec<ValueMount>,
-    /// What it is given of its host beyond what every container has.
+    /// The container's exceptions to isolation from its host.
     #[serde(default, skip_serializing_if = "Isolation::is_whole")]
     pub isolation: Isolation,
-    /// What becomes of its output.
+    /// The logging configuration.
     #[serde(default, skip_serializing_if = "Logging::is_usual")]
     pub logging: Logging,
-    /// Domains in which a name is looked for that is not found as it is.
+    /// The DNS search domains.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dns_search: Vec<String>,
-    /// Options of the name resolver, as in `resolv.conf`.
+    /// DNS resolver options, as in `resolv.conf`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dns_options: Vec<String>,
-    /// The domain that its host name is in.
+    /// The container's domain name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<String>,
 }
@@ -398,7 +404,8 @@ impl Default for ContainerSpec {
 }
 
 impl ContainerSpec {
-    /// Whether it has something of what came with [`crate::Format::OPTIONS`].
+    /// Returns whether the spec uses an option that requires
+    /// [`crate::FormatVersion::CONTAINER_OPTIONS`].
     #[must_use]
     pub fn has_options(&self) -> bool {
         let names = !self.dns_search.is_empty() || !self.dns_options.is_empty() || self.domain.is_some();
@@ -406,7 +413,7 @@ impl ContainerSpec {
     }
 }
 
-/// Stands in a line of `/etc/hosts` for an address under which the container reaches its host.
+/// The placeholder in an `/etc/hosts` entry for an address at which the container reaches its host.
 pub const HOST_GATEWAY: &str = "host-gateway";
 
 /// A resource limit of a process, as `setrlimit` takes it.
@@ -425,82 +432,86 @@ pub struct Ulimit {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Mount {
-    /// What is mounted.
+    /// The type and source of the mount.
     pub kind: MountKind,
     /// Absolute path in the container.
     pub target: String,
-    /// Whether it is read-only.
+    /// Whether the mount is read-only.
     pub read_only: bool,
 }
 
-/// What a mount shows.
+/// The type and source of a mount.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "lowercase")]
 pub enum MountKind {
-    /// A path of the host.
+    /// A bind mount of a host path.
     Bind {
         /// Absolute path on the host; must exist.
         source: String,
     },
     /// An empty file system in memory.
     Tmpfs {
-        /// Most bytes; half of the memory when absent.
+        /// The maximum size in bytes. Defaults to half of the memory.
         size: Option<u64>,
-        /// Mode of its root; 0o1777 when absent.
+        /// The permissions of the root directory. Defaults to 0o1777.
         mode: Option<u32>,
     },
-    /// A folder that its node keeps.
+    /// A volume, which is a directory managed by the node.
     Volume(VolumeMount),
 }
 
-/// What a task keeps for itself on a node, whether it uses it or not.
+/// The resources reserved for a task on its node, whether or not the task uses them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Reservation {
     /// Billionths of a CPU.
     pub nano_cpus: u64,
-    /// Bytes.
+    /// Memory, in bytes.
     pub memory: u64,
 }
 
-/// What the kernel holds a container to; zero is no limit.
+/// The resource limits that the kernel enforces on a container. Zero means no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Limits {
     /// Billionths of a CPU.
     pub nano_cpus: u64,
-    /// Bytes.
+    /// Memory, in bytes.
     pub memory: u64,
-    /// Processes and threads. Here zero is [`crate::limits::PIDS`]; none but the kernel's is [`crate::limits::PIDS_MAX`].
+    /// The maximum number of processes and threads. For this field, zero means
+    /// [`crate::limits::DEFAULT_PIDS`]; use [`crate::limits::MAX_PIDS`] for no limit beyond the
+    /// kernel's.
     pub pids: u64,
 }
 
-/// When a task that ended gets a successor.
+/// The condition under which a task that has exited is replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RestartCondition {
     /// Always.
     #[default]
     Any,
-    /// When it failed.
+    /// Only if the task failed.
     OnFailure,
     /// Never.
     None,
 }
 
-/// What happens when a container ends. Swarm's fields, plus a cap for the growing delay.
+/// The policy for restarting a container after it exits. It has Swarm's fields, plus a cap on the
+/// exponential backoff.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RestartPolicy {
-    /// When.
+    /// The condition for a restart.
     pub condition: RestartCondition,
-    /// Delay before the first restart; doubles with each further failure in a row. Swarm: 5 s, no growth.
+    /// The delay before the first restart, which doubles with each consecutive failure. Swarm uses
+    /// a constant 5 s.
     pub delay: Duration,
-    /// Cap of the growing delay.
+    /// The maximum delay.
     pub max_delay: Duration,
-    /// Most restarts in the window; 0 is no limit.
+    /// The maximum number of restarts within the window, or 0 for no limit.
     pub max_attempts: u64,
-    /// Window in which attempts count; zero is for ever.
+    /// The window in which attempts are counted, or zero to count all attempts.
     pub window: Duration,
 }
 
@@ -520,14 +531,15 @@ impl Default for RestartPolicy {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum NetworkMode {
-    /// Its own, with an address in each of its networks and egress through its host.
+    /// A private namespace, with an address in each attached network and egress through the host.
     #[default]
     Default,
-    /// The host's.
+    /// The host's namespace.
     Host,
-    /// Its own, with a loopback only.
+    /// A private namespace with only a loopback interface.
     None,
-    /// That of another service's task, by the name of that service: the two run side by side, and see each other at 127.0.0.1.
+    /// The namespace of a task of the named service. Both tasks run on the same node and reach each
+    /// other at 127.0.0.1.
     Service(String),
 }
 
@@ -543,7 +555,7 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// The word for users.
+    /// Returns the name shown to users.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -553,7 +565,7 @@ impl Protocol {
     }
 }
 
-/// Where a published port is open.
+/// The hosts on which a port is published.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum PublishMode {
@@ -564,19 +576,20 @@ pub enum PublishMode {
     Host,
 }
 
-/// A port of the containers that is opened outside.
+/// A container port that is published outside the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PublishedPort {
     /// Port inside the container.
     pub target: u16,
-    /// Port outside; 0 lets the cluster choose (30000 to 32767).
+    /// The external port, or 0 to assign one from 30000 to 32767.
     pub published: u16,
     /// Protocol.
     pub protocol: Protocol,
-    /// Where it is open.
+    /// The hosts on which the port is published.
     pub mode: PublishMode,
-    /// The address of the task's host where it is open; none is all of them. Only with [`PublishMode::Host`].
+    /// The host address to bind, or `None` for all addresses. Valid only with
+    /// [`PublishMode::Host`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<Ipv4Addr>,
 }

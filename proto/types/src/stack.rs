@@ -1,11 +1,12 @@
-//! Stacks: what was deployed together. There is no object for one; it is all that carries its label.
+//! Stacks: groups of objects that are deployed together. A stack is not an object itself; it
+//! consists of all objects that carry its label.
 
 use std::collections::BTreeMap;
 
-/// The label with the name of the stack, as docker's tools write and read it.
+/// The label that holds the stack name. Docker's tools use the same label.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 
-/// The stack that something with these labels belongs to.
+/// Returns the stack that an object with these labels belongs to.
 #[must_use]
 pub fn stack_of(labels: &BTreeMap<String, String>) -> Option<&str> {
     labels.get(STACK_LABEL).map(String::as_str)

@@ -1,6 +1,7 @@
-//! IPv4 subnets, and how a network's subnet is cut into the blocks that its nodes own. Pure arithmetic.
+//! IPv4 subnets, and the arithmetic that divides a network's subnet into per-node blocks.
 //!
-//! Every address of a block may be given: containers have /32 routes, so there is neither a network nor a broadcast address.
+//! Every address in a block is usable. Containers have /32 routes, so no network or broadcast
+//! address is needed.
 
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -8,87 +9,89 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A subnet such as `10.192.0.0/14`: a base that is a multiple of its size.
+/// A subnet such as `10.192.0.0/14`. The base address is aligned to the subnet's size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Subnet {
     base: u32,
     prefix: u8,
 }
 
-/// Why a text is no subnet.
+/// An error from parsing a subnet.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is no subnet: write it like 10.210.0.0/20, with a prefix from 8 to 29 and no bits after it")]
+#[error("`{0}` is not a valid subnet: write it like 10.210.0.0/20, with a prefix length from 8 to 29 and no host bits set")]
 pub struct InvalidSubnet(pub String);
 
 impl Subnet {
-    /// The subnet of that size that an address is in. None when the prefix is over 32.
+    /// Returns the subnet with this prefix length that contains `address`, or `None` if the length
+    /// exceeds 32.
     #[must_use]
     pub fn around(address: Ipv4Addr, prefix: u8) -> Option<Self> {
         (prefix <= 32).then(|| Self { base: u32::from(address) & mask(prefix), prefix })
     }
 
-    /// Its first address.
+    /// Returns the first address.
     #[must_use]
     pub fn base(self) -> Ipv4Addr {
         Ipv4Addr::from(self.base)
     }
 
-    /// How many leading bits its addresses share: 0 to 32.
+    /// Returns the prefix length, from 0 to 32.
     #[must_use]
     pub fn prefix(self) -> u8 {
         self.prefix
     }
 
-    /// How many addresses it has.
+    /// Returns the number of addresses.
     #[must_use]
     pub fn size(self) -> u64 {
         1 << (32 - u32::from(self.prefix))
     }
 
-    /// Its first and last address.
+    /// Returns the range from the first to the last address.
     #[must_use]
     pub fn range(self) -> std::ops::RangeInclusive<Ipv4Addr> {
         Ipv4Addr::from(self.base)..=Ipv4Addr::from(self.base | !mask(self.prefix))
     }
 
-    /// The address number `index`, from 0.
+    /// Returns the address at the zero-based `index`.
     #[must_use]
     pub fn address(self, index: u64) -> Option<Ipv4Addr> {
         let index = u32::try_from(index).ok()?;
         (u64::from(index) < self.size()).then(|| Ipv4Addr::from(self.base + index))
     }
 
-    /// The number of an address of it.
+    /// Returns the zero-based index of `address`, if the subnet contains it.
     #[must_use]
     pub fn index(self, address: Ipv4Addr) -> Option<u64> {
         self.contains(address).then(|| u64::from(u32::from(address) - self.base))
     }
 
-    /// Whether an address is in it.
+    /// Returns whether the subnet contains `address`.
     #[must_use]
     pub fn contains(self, address: Ipv4Addr) -> bool {
         u32::from(address) & mask(self.prefix) == self.base
     }
 
-    /// Whether all of another subnet is in it.
+    /// Returns whether the subnet contains all of `other`.
     #[must_use]
     pub fn covers(self, other: Self) -> bool {
         self.prefix <= other.prefix && self.contains(other.base())
     }
 
-    /// Whether some address is in both.
+    /// Returns whether the subnets have an address in common.
     #[must_use]
     pub fn overlaps(self, other: Self) -> bool {
         self.covers(other) || other.covers(self)
     }
 
-    /// How many parts with this prefix it has; 0 when they would be larger than it.
+    /// Returns how many subnets of the given prefix length fit in this one, or 0 if they would be
+    /// larger.
     #[must_use]
     pub fn parts(self, prefix: u8) -> u64 {
         if prefix < self.prefix || prefix > 32 { 0 } else { 1 << (prefix - self.prefix) }
     }
 
-    /// Part number `index`, from 0, of those with this prefix.
+    /// Returns the subnet at the zero-based `index` among those of the given prefix length.
     #[must_use]
     pub fn part(self, prefix: u8, index: u64) -> Option<Self> {
         if index >= self.parts(prefix) {
@@ -109,7 +112,8 @@ impl fmt::Display for Subnet {
     }
 }
 
-/// Users' subnets: from /8 to /29. Blocks and single addresses are made by arithmetic, never parsed from users.
+/// Parses user input, which is limited to /8 through /29. Blocks and single addresses are computed,
+/// and never parsed from user input.
 impl FromStr for Subnet {
     type Err = InvalidSubnet;
 
@@ -119,7 +123,7 @@ impl FromStr for Subnet {
     }
 }
 
-/// A subnet of any size.
+/// Parses a subnet of any size.
 fn any(text: &str) -> Option<Subnet> {
     let (base, prefix) = text.split_once('/')?;
     let (base, prefix): (Ipv4Addr, u8) = (base.parse().ok()?, prefix.parse().ok()?);

@@ -1,4 +1,6 @@
-//! A task: one run of a service's container on one node, and what is known of it. Who writes which field is said by the steps in `change.rs`.
+//! Tasks and their status.
+//!
+//! The steps in `change.rs` define which component writes each field.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,94 +9,104 @@ use crate::{
     Version,
 };
 
-/// One run of a service's container on one node. Made once, placed once, never moved: a replacement is another task.
+/// One run of a service's container on one node. A task is assigned once and never moves; it is
+/// replaced by a new task instead.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Task {
-    /// Version and times.
+    /// The object's version and timestamps.
     pub meta: Meta,
-    /// Its id.
+    /// The task's id.
     pub id: TaskId,
-    /// Its service.
+    /// The service that the task belongs to.
     pub service: ServiceId,
-    /// Which of the service's specs it was made from; the state keeps that spec while a task names it.
+    /// The spec version from which the task was created. The state keeps that spec as long as a
+    /// task refers to it.
     pub spec_version: Version,
-    /// 1-based place among the replicas; 0 for a global service, whose tasks are told apart by node.
+    /// The replica's slot, starting at 1. It is 0 for a global service, whose tasks are
+    /// distinguished by node.
     pub slot: u64,
-    /// Where it runs. Written once.
+    /// The node that runs the task. Written once.
     pub node: Option<NodeId>,
-    /// Its address in each of its networks, from its node's blocks. Written once, with the node; free again when it has ended.
+    /// The task's address in each of its networks, allocated from its node's blocks. Written once
+    /// with the node, and released when the task terminates.
     pub addresses: Vec<TaskAddress>,
-    /// What is wanted of it.
+    /// The desired state.
     pub desired: DesiredState,
-    /// What is known of it.
+    /// The observed status.
     pub status: TaskStatus,
-    /// It stays at desired Ready until then (restart delay). Cleared once due.
+    /// The end of the restart delay, until which the desired state stays `Ready`. Cleared when the
+    /// delay has passed.
     pub not_before: Option<Timestamp>,
-    /// How many failures in a row this slot had when the task was made: the exponent of the restart delay.
+    /// The number of consecutive failures in this slot when the task was created. It is the
+    /// exponent of the restart backoff.
     pub failures: u32,
-    /// Which run of a job it belongs to; 0 when its service is none.
+    /// The job run that the task belongs to, or 0 if the service is not a job.
     #[serde(default)]
     pub iteration: u64,
-    /// The generic resources that it was given. Written once, with the node.
+    /// The generic resources granted to the task. Written once with the node.
     #[serde(default)]
     pub generic: GenericGrant,
-    /// A rebalance wants it on another node. Written by the rebalance, and taken back when the move finds no room.
+    /// Whether a rebalance has marked the task to move. The mark is cleared if no other node has
+    /// capacity.
     #[serde(default)]
     pub relocate: bool,
-    /// When it ran and ended, by the managers' clock. Set by apply.
+    /// The start and exit times on the managers' clock. Set by the state machine.
     #[serde(default)]
     pub life: Lifetime,
-    /// The volumes with a name that it gets, in the order of its mounts. Written before it has a node.
+    /// The task's named volumes, in mount order. Written before the task is assigned.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: TaskVolumes,
-    /// The task whose network it shares, on the same node: it ends with that. Written before it has a node.
+    /// The network parent: the task on the same node whose network namespace this task shares. This
+    /// task stops when the parent does. Written before the task is assigned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub beside: Option<TaskId>,
 }
 
-/// When a task ran and ended, by the clock of the managers who wrote the entries: comparable with their other stamps, whatever a node's
-/// clock says. Set by apply.
+/// The start and exit times of a task, taken from the log entries that reported them. They are
+/// comparable with the managers' other timestamps, regardless of the node's clock. Set by the state
+/// machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Lifetime {
-    /// When it was first reported to run.
+    /// The time at which the task was first reported as running.
     pub ran: Option<Timestamp>,
-    /// When its end was reported while it was still wanted: it ended by itself.
+    /// The time at which the task was reported as terminated. Set only if it exited on its own,
+    /// while it should still have been running.
     pub ended: Option<Timestamp>,
     /// The log index of that report.
     pub ended_at: Version,
 }
 
-/// What is known of a task.
+/// The observed status of a task.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct TaskStatus {
-    /// Its state.
+    /// The current state.
     pub state: TaskState,
-    /// When it got there (the reporter's clock).
+    /// The time at which the task entered this state, on the reporter's clock.
     pub at: Timestamp,
-    /// A few words for people.
+    /// A short human-readable description.
     pub message: String,
-    /// Why it is not where it should be: the scheduler's or the node's words.
+    /// The error from the scheduler or node that keeps the task from reaching its desired state.
     pub error: Option<String>,
     /// The container, once it exists.
     pub container: Option<ContainerStatus>,
-    /// Its health, when it is checked.
+    /// The task's health, if it has a check.
     #[serde(default)]
     pub health: Option<TaskHealth>,
-    /// The last lines that it printed, when it failed; at most `limits::OUTPUT_BYTES`.
+    /// The last lines of output of a failed task, up to `limits::MAX_TASK_OUTPUT_BYTES`.
     #[serde(default)]
     pub output: Option<String>,
 }
 
 impl TaskStatus {
-    /// Whether it takes traffic: it runs and no check says otherwise.
+    /// Returns whether the task is running and ready to serve traffic.
     #[must_use]
     pub fn is_serving(&self) -> bool {
         self.state == TaskState::Running && self.health.as_ref().is_none_or(|health| health.ready)
     }
 
-    /// Why it has this state, in the best words that there are.
+    /// Returns the most specific explanation of the state: the error, the exit code or the message.
     #[must_use]
     pub fn reason(&self) -> String {
         let code = self.container.as_ref().and_then(|container| container.exit_code).map(|code| format!("exit code {code}"));
@@ -102,30 +114,31 @@ impl TaskStatus {
     }
 }
 
-/// What a node says of a task's container.
+/// The status of a task's container, as reported by its node.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ContainerStatus {
     /// PID of the container's first process on its host, while it runs.
     pub pid: Option<u32>,
-    /// How it ended: 0 to 255; 128 + signal when a signal ended it.
+    /// The exit code, from 0 to 255. It is 128 plus the signal number if a signal killed the
+    /// process.
     pub exit_code: Option<i32>,
-    /// Whether the kernel ended it for want of memory.
+    /// Whether the kernel's OOM killer killed the container.
     pub oom_killed: bool,
-    /// Address on its host's container network.
+    /// The container's address on its host's container network.
     pub address: Option<String>,
-    /// Host-mode ports that are open for it.
+    /// The container's published host-mode ports.
     pub ports: Vec<PortBinding>,
 }
 
-/// A published port as it really is on the task's host.
+/// A published port as it is bound on the task's host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PortBinding {
-    /// What was asked; `published` is filled in.
+    /// The requested port, with `published` set to the actual number.
     pub port: PublishedPort,
 }
 
 impl Task {
-    /// One of a service's spec that is wanted and has no node yet.
+    /// Creates an unassigned task with the desired state `Running`.
     #[must_use]
     pub fn new(id: TaskId, service: ServiceId, spec_version: Version, slot: u64) -> Self {
         Self {
@@ -149,25 +162,26 @@ impl Task {
         }
     }
 
-    /// Whether the managers want it to run (or to be ready to).
+    /// Returns whether the desired state is `Ready` or `Running`.
     #[must_use]
     pub fn is_wanted(&self) -> bool {
         self.desired <= DesiredState::Running
     }
 
-    /// Whether it may still use a node's resources: placed and not ended. A task of a global service that was not let in yet holds none.
+    /// Returns whether the task may be using a node's resources, which is the case from assignment
+    /// until termination. A global service's task that has not been admitted yet holds none.
     #[must_use]
     pub fn holds_resources(&self) -> bool {
         self.node.is_some() && self.status.state >= TaskState::Assigned && !self.status.state.is_terminal()
     }
 
-    /// Why it finds no node, when that is a reason of its own.
+    /// Returns why the task cannot be scheduled, if the reason is specific to this task.
     #[must_use]
     pub fn why_unplaced(&self) -> Option<&str> {
         self.status.error.as_deref().filter(|_| self.is_wanted() && self.status.state < TaskState::Assigned)
     }
 
-    /// `web.3`, or `web.<node id>` for a global service.
+    /// Returns the display name: `web.3`, or `web.<node id>` for a global service.
     #[must_use]
     pub fn name(&self, service_name: &str) -> String {
         match (self.slot, self.node) {

@@ -1,42 +1,42 @@
-//! The states of a task. Swarm's, with Docker's numbers: they only move forward.
+//! Task states. They have the same names and numbers as in Swarm, and only move forward.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// What is known of a task. Ordered: a task never goes back to a smaller one.
+/// The observed state of a task. States are ordered, and a task never returns to an earlier one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum TaskState {
-    /// Made, not yet allocated.
+    /// Created, but not yet allocated.
     #[default]
     New = 0,
-    /// Waits for a node.
+    /// Waiting to be scheduled.
     Pending = 64,
-    /// Has a node.
+    /// Assigned to a node.
     Assigned = 192,
-    /// The node's agent saved it.
+    /// Saved by the node's agent.
     Accepted = 256,
-    /// The image is fetched and the container made.
+    /// The image is being pulled and the container created.
     Preparing = 320,
-    /// May start.
+    /// Ready to start.
     Ready = 384,
     /// Being started.
     Starting = 448,
-    /// Runs.
+    /// Running.
     Running = 512,
-    /// Ended by itself with exit code 0.
+    /// Exited on its own with code 0.
     Complete = 576,
-    /// Ended because it was asked to.
+    /// Stopped on request.
     Shutdown = 640,
-    /// Ended with an error, or could not start.
+    /// Exited with an error, or failed to start.
     Failed = 704,
-    /// The node could not or would not run it.
+    /// Rejected by the node, which could not run it.
     Rejected = 768,
-    /// Its service or slot is gone.
+    /// The task's service or slot was removed.
     Remove = 800,
-    /// Its node has been lost for too long.
+    /// The task's node has been down for too long.
     Orphaned = 832,
 }
 
@@ -59,13 +59,13 @@ impl TaskState {
         Self::Orphaned,
     ];
 
-    /// Whether the task has ended for good.
+    /// Returns whether the task has terminated.
     #[must_use]
     pub fn is_terminal(self) -> bool {
         self > Self::Running
     }
 
-    /// The word for users: lower case, as docker prints it (`node ps` capitalises it).
+    /// Returns the name shown to users, in lower case as in Docker. `node ps` capitalizes it.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -97,27 +97,27 @@ impl FromStr for TaskState {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        Self::ALL.into_iter().find(|state| state.word() == text).ok_or_else(|| format!("`{text}` is no task state"))
+        Self::ALL.into_iter().find(|state| state.word() == text).ok_or_else(|| format!("unknown task state `{text}`"))
     }
 }
 
-/// What the managers want of a task. Ordered: it only moves forward.
+/// The desired state of a task. States are ordered and only move forward.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum DesiredState {
-    /// Prepared but not started: a restart delay runs, or a start-first replacement waits.
+    /// Prepared but not started, because of a restart delay or a waiting start-first replacement.
     Ready,
     /// Running.
     #[default]
     Running,
-    /// Stopped, its record kept as history.
+    /// Stopped, with the task's record kept as history.
     Shutdown,
-    /// Stopped and then forgotten.
+    /// Stopped and then deleted.
     Remove,
 }
 
 impl DesiredState {
-    /// The word for users.
+    /// Returns the name shown to users.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {

@@ -1,27 +1,28 @@
-//! Join tokens: `CJ1-w-<digest>-<secret>`.
+//! Join tokens, which have the format `CJ1-w-<digest>-<secret>`.
 //!
-//! The digest is the SHA-256 of the cluster's root certificate (DER), so that the joining node knows the cluster before it says anything
-//! secret; the role letter is `w` for worker, `m` for manager. The secret is 128 random bits. Swarm's `SWMTKN` has the same parts.
+//! The digest is the SHA-256 hash of the cluster's root certificate (DER), so a joining node can
+//! verify the cluster before it sends the secret. The role letter is `w` for a worker and `m` for a
+//! manager. The secret is 128 random bits. Swarm's `SWMTKN` tokens have the same parts.
 
 use std::fmt;
 use std::str::FromStr;
 
 use crate::Role;
 
-/// What a node needs to join: the cluster that it means and the right to be in it.
+/// A token that identifies a cluster and authorizes a node to join it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
-    /// The role that the token gives.
+    /// The role that the token grants.
     pub role: Role,
     /// SHA-256 of the root certificate in DER form.
     pub ca_digest: [u8; 32],
-    /// 128 bits that only the managers and the token's holder know.
+    /// The 128-bit secret, known only to the managers and the token's holder.
     pub secret: u128,
 }
 
-/// Why a text is no token of the wanted kind.
+/// An error from parsing a token or an unlock key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("this is not {kind}: {reason}; `{origin}` on a manager prints one")]
+#[error("this is not {kind}: {reason}; run `{origin}` on a manager to get one")]
 pub struct InvalidToken {
     kind: &'static str,
     reason: &'static str,
@@ -56,7 +57,7 @@ impl fmt::Display for JoinToken {
     }
 }
 
-/// Hides the secret: a token may end up in a log line.
+/// Omits the secret, because a token may end up in a log line.
 impl fmt::Debug for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "JoinToken({:?})", self.role)
@@ -74,12 +75,12 @@ impl FromStr for JoinToken {
             return Err(invalid("it does not start with CJ1-"));
         }
         let (Some(role), Some(digest), Some(secret), None) = (role, digest, secret, parts.next()) else {
-            return Err(invalid("it must have four parts with - between them; part of it may be missing"));
+            return Err(invalid("it must have four parts separated by -; it may be truncated"));
         };
         let role = match role {
             "w" => Role::Worker,
             "m" => Role::Manager,
-            _ => return Err(invalid("its role is neither w nor m")),
+            _ => return Err(invalid("its role must be w or m")),
         };
         let ca_digest = parse_digest(digest).ok_or(invalid("its third part is not 64 hexadecimal digits"))?;
         let secret = parse_secret(secret).ok_or(invalid("its last part is not 32 hexadecimal digits"))?;
@@ -87,13 +88,13 @@ impl FromStr for JoinToken {
     }
 }
 
-/// 32 hexadecimal digits.
+/// Parses exactly 32 hexadecimal digits.
 pub(crate) fn parse_secret(text: &str) -> Option<u128> {
     let whole = text.len() == 32 && text.bytes().all(|b| b.is_ascii_hexdigit());
     u128::from_str_radix(text, 16).ok().filter(|_| whole)
 }
 
-/// 64 hexadecimal digits.
+/// Parses exactly 64 hexadecimal digits.
 pub(crate) fn parse_digest(text: &str) -> Option<[u8; 32]> {
     if text.len() != 64 || !text.bytes().all(|b| b.is_ascii_hexdigit()) {
         return None;

@@ -1,6 +1,8 @@
-//! Which endpoints of a service came and went: what a node is told in place of the whole service, when nothing else of it changed.
+//! Endpoint deltas, which are sent to a node instead of the whole service if only its endpoints
+//! changed.
 //!
-//! One more replica then costs each node one endpoint, however many there are. The dispatcher makes turnovers, the agent takes them into its view.
+//! Adding a replica then sends one endpoint to each node, regardless of the service's size. The
+//! dispatcher computes the deltas, and the agent applies them to its network view.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -9,35 +11,37 @@ use itertools::{EitherOrBoth, Itertools as _};
 
 use crate::{Delivery, EndpointView, NetworkId, ServiceId, ServiceNetworkView, ServiceView, ViewItem, ViewItems, ViewKey};
 
-/// What happened to the endpoints of a service in one network.
+/// The changes to a service's endpoints in one network.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Turnover {
     /// The service.
     pub service: ServiceId,
     /// The network.
     pub network: NetworkId,
-    /// Those that leave, in order. They leave first: an address may come again as another task's.
+    /// The addresses of the removed endpoints, sorted. Removals are applied first, because another
+    /// task may reuse an address.
     pub gone: Vec<Ipv4Addr>,
-    /// Those that come.
+    /// The added endpoints.
     pub come: Vec<EndpointView>,
 }
 
-/// Old view to new view.
+/// An update that turns one network view into another.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ViewDelivery {
-    /// What is told whole.
+    /// The items that are sent in full.
     pub items: Delivery<ViewItem>,
-    /// What changed in other services.
+    /// The endpoint deltas of the other services.
     pub turnovers: Vec<Turnover>,
 }
 
-/// A turnover is of something that the view does not have.
+/// The error for a delta that refers to a service or network that is missing from the view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("endpoints changed of the service {0}, which the network view does not have")]
+#[error("received an endpoint change for service {0}, which is not in the network view")]
 pub struct Misfit(ServiceId);
 
 impl Turnover {
-    /// What leads from one view of a service to another. None when more than its endpoints differ.
+    /// Computes the deltas from `old` to `new`. Returns `None` if anything other than the endpoints
+    /// differs.
     #[must_use]
     pub fn between(old: &ServiceView, new: &ServiceView) -> Option<Vec<Self>> {
         let differing = old.networks.iter().zip(&new.networks).map(|(old, part)| Self::within(new.id, old, part));
@@ -56,7 +60,7 @@ impl Turnover {
         turnover
     }
 
-    /// The same in parts of at most `most` endpoints.
+    /// Splits the delta into chunks of at most `most` endpoints.
     pub fn parts(&self, most: usize) -> impl Iterator<Item = Self> {
         let part = |gone, come| Self { service: self.service, network: self.network, gone, come };
         let gone = self.gone.chunks(most).map(move |gone| part(gone.to_vec(), Vec::new()));
@@ -77,17 +81,17 @@ impl Turnover {
 }
 
 impl ViewDelivery {
-    /// Takes in a further piece. The whole delivery, when no more are to come.
+    /// Adds a chunk, and returns the complete update if `more` is false.
     pub fn gather(&mut self, piece: Self, more: bool) -> Option<Self> {
         self.turnovers.extend(piece.turnovers);
         let items = self.items.gather(piece.items, more)?;
         Some(Self { items, turnovers: std::mem::take(&mut self.turnovers) })
     }
 
-    /// Does to a view what it says.
+    /// Applies the update to a view.
     ///
     /// # Errors
-    /// When it does not start from this view, which then stays as it is.
+    /// Fails without changing the view if a delta does not match it.
     pub fn apply(self, items: &mut ViewItems) -> Result<(), Misfit> {
         if let Some(misfit) = self.turnovers.iter().find(|turnover| !turnover.fits(items)) {
             return Err(Misfit(misfit.service));
@@ -105,7 +109,7 @@ mod tests {
     use super::*;
     use crate::{Delivered as _, EndpointAffinity, EndpointMode};
 
-    /// Few addresses and names, so that one address often changes hands.
+    /// Generates a service from few addresses and names, so that addresses are often reused.
     fn service() -> impl Strategy<Value = ServiceView> {
         proptest::collection::vec(proptest::collection::btree_map(0..8_u32, "[ab]", 0..8), 2).prop_map(|networks| {
             let endpoint = |(address, hostname): (u32, String)| EndpointView { address: address.into(), hostname, replica: None };
@@ -127,11 +131,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn turnovers_lead_from_any_endpoints_to_any_others(old in service(), new in service(), most in 1..9_usize) {
+        fn deltas_turn_any_endpoints_into_any_others(old in service(), new in service(), most in 1..9_usize) {
             let whole = Turnover::between(&old, &new).unwrap();
             for turnover in &whole {
                 let had = old.networks.iter().find(|part| part.network == turnover.network).unwrap();
-                prop_assert!(turnover.come.iter().all(|come| !had.endpoints.contains(come)), "nothing is told that was known");
+                prop_assert!(turnover.come.iter().all(|come| !had.endpoints.contains(come)), "a known endpoint is not sent again");
             }
             let (turnovers, mut items) = (whole.iter().flat_map(|turnover| turnover.parts(most)).collect(), view(&old));
             ViewDelivery { turnovers, ..ViewDelivery::default() }.apply(&mut items).unwrap();
@@ -139,7 +143,7 @@ mod tests {
         }
 
         #[test]
-        fn any_other_change_is_no_turnover(old in service(), mut new in service(), what in 0..3) {
+        fn other_changes_have_no_delta(old in service(), mut new in service(), what in 0..3) {
             match what {
                 0 => new.networks[1].aliases.push("shop".to_owned()),
                 1 => drop(new.networks.pop()),
@@ -149,7 +153,7 @@ mod tests {
         }
 
         #[test]
-        fn a_delivery_that_does_not_fit_changes_nothing(old in service()) {
+        fn a_mismatched_update_changes_nothing(old in service()) {
             let turnover = Turnover { service: old.id, network: NetworkId::from_bits(9), gone: Vec::new(), come: Vec::new() };
             let (delivery, mut items) = (ViewDelivery { items: Delivery::whole(&ViewItems::new()), turnovers: vec![turnover] }, view(&old));
             prop_assert_eq!(delivery.apply(&mut items), Err(Misfit(old.id)));

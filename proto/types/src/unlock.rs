@@ -1,6 +1,8 @@
-//! Unlock keys: `CU1-<secret>-<checksum>`. With `autolock`, a manager that starts again needs one from people before it can read its disk.
+//! Unlock keys, which have the format `CU1-<secret>-<checksum>`. With `autolock`, an operator must
+//! enter the key before a restarted manager can read its data.
 //!
-//! The secret is 256 random bits: what it seals needs no slow derivation. The checksum tells a typing error from a key of another time.
+//! The secret is 256 random bits, so no slow key derivation is needed. The checksum distinguishes a
+//! mistyped key from an outdated one.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,20 +11,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::token::{InvalidToken, parse_digest};
 
-/// The key that people have.
+/// The key with which operators unlock managers.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct UnlockKey([u64; 4]);
 
 impl UnlockKey {
-    /// The key of 256 random bits.
+    /// Creates a key from 256 random bits.
     #[must_use]
     pub fn new(bits: [u8; 32]) -> Self {
         let (words, _) = bits.as_chunks::<8>();
         Self(std::array::from_fn(|place| u64::from_be_bytes(words[place])))
     }
 
-    /// Its bits.
+    /// Returns the key's bytes.
     #[must_use]
     pub fn bits(&self) -> [u8; 32] {
         let mut bits = [0; 32];
@@ -30,10 +32,11 @@ impl UnlockKey {
         bits
     }
 
-    /// Its last part, by which people tell keys apart. It gives nothing away that helps to find the rest.
+    /// Returns the last part of the key's text, which lets operators tell keys apart. It does not
+    /// reveal enough to help recover the secret.
     #[must_use]
     pub fn checksum(&self) -> String {
-        // CRC-32, without a table: it is made for one key at a time.
+        // CRC-32 is computed without a table, because speed does not matter for a single key.
         let shift = |sum: u32| (sum >> 1) ^ (0xEDB8_8320 & (sum & 1).wrapping_neg());
         let sum = self.bits().iter().fold(u32::MAX, |sum, byte| (0..8).fold(sum ^ u32::from(*byte), |sum, _| shift(sum)));
         format!("{:08x}", !sum)
@@ -48,7 +51,7 @@ impl fmt::Display for UnlockKey {
     }
 }
 
-/// Hides the key.
+/// Omits the key.
 impl fmt::Debug for UnlockKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("UnlockKey")
@@ -61,12 +64,12 @@ impl FromStr for UnlockKey {
     fn from_str(text: &str) -> Result<Self, InvalidToken> {
         let invalid = InvalidToken::unlock;
         let rest = text.trim().strip_prefix("CU1-").ok_or(invalid("it does not start with CU1-"))?;
-        let (secret, checksum) = rest.split_once('-').ok_or(invalid("part of it is missing"))?;
+        let (secret, checksum) = rest.split_once('-').ok_or(invalid("it is incomplete"))?;
         let key = Self::new(parse_digest(secret).ok_or(invalid("its second part is not 64 hexadecimal digits"))?);
         if key.checksum().eq_ignore_ascii_case(checksum) {
             Ok(key)
         } else {
-            Err(invalid("its parts do not fit: there is a typing error in it"))
+            Err(invalid("its checksum does not match, so it was probably mistyped"))
         }
     }
 }

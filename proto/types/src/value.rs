@@ -1,7 +1,9 @@
-//! Secrets and configs: contents that users keep under a name, in numbered versions, and that containers get as files.
+//! Secrets and configs: named, versioned data that is mounted into containers as files.
 //!
-//! A service names the version that its containers get, as it names an image by its digest: so a new one rolls out like any other change,
-//! and a rollback brings the old one back. Who may see a content is not decided here; it prints as its size alone.
+//! A service pins the version that its containers get, just as it pins an image by digest. A new
+//! version therefore rolls out like any other change, and a rollback restores the old one. Access
+//! control is implemented elsewhere; this module only ensures that debug output shows nothing but
+//! the size of the data.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,21 +13,22 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{Author, ContainerSpec, NamedId, NamedKind, TaskId, Timestamp};
 
-/// What a value is, for those who may see it and where it goes.
+/// Whether a versioned file is a secret or a config. The kind determines who can read it and where
+/// it is mounted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ValueKind {
-    /// Nobody sees it but the containers that get it.
+    /// Readable only by the containers that mount it.
     Secret,
-    /// Who may read the cluster's state may see it.
+    /// Readable by anyone who can read the cluster's state.
     Config,
 }
 
 impl ValueKind {
-    /// All of them.
+    /// All kinds.
     pub const ALL: [Self; 2] = [Self::Secret, Self::Config];
 
-    /// The noun for people, as in `cluster secret`.
+    /// Returns the name of the kind as shown to users, as in `cluster secret`.
     #[must_use]
     pub fn noun(self) -> &'static str {
         match self {
@@ -34,7 +37,7 @@ impl ValueKind {
         }
     }
 
-    /// Most bytes of a content. Swarm's limits.
+    /// Returns the maximum content size. The limits are the same as in Swarm.
     #[must_use]
     pub fn most_bytes(self) -> usize {
         match self {
@@ -50,12 +53,12 @@ impl From<ValueKind> for NamedKind {
     }
 }
 
-/// The bytes of a content. Shared, never copied, and never printed.
+/// Sensitive bytes. They are reference-counted instead of copied, and never printed.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Payload(Arc<[u8]>);
 
 impl Payload {
-    /// The bytes.
+    /// Returns the bytes.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.0
@@ -112,74 +115,75 @@ impl<'de> Visitor<'de> for Bytes {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Value {
-    /// Counts from 1, and is never given again while the object is there.
+    /// The version number, starting at 1. It is never reused while the object exists.
     pub number: u64,
-    /// When it was written.
+    /// The creation time.
     pub at: Timestamp,
-    /// Who wrote it, and why.
+    /// The author and message of the change.
     pub author: Author,
-    /// Its content.
+    /// The content.
     pub data: Payload,
 }
 
-/// What is kept of a secret or config.
+/// A secret or config with its stored versions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Values {
-    /// What it is.
+    /// Whether this is a secret or a config.
     pub kind: ValueKind,
-    /// Whether the content is a template, made for each task.
+    /// Whether the content is a template that is rendered for each task.
     #[serde(default)]
     pub is_template: bool,
-    /// Its versions, the newest last. Older ones are there while something uses them.
+    /// The versions, oldest first. Older versions are kept only while they are in use.
     pub versions: Vec<Value>,
 }
 
 impl Values {
-    /// The newest version.
+    /// Returns the newest version.
     #[must_use]
     pub fn newest(&self) -> Option<&Value> {
         self.versions.last()
     }
 
-    /// A version by its number.
+    /// Returns the version with the given number.
     #[must_use]
     pub fn version(&self, number: u64) -> Option<&Value> {
         self.versions.iter().find(|value| value.number == number)
     }
 }
 
-/// A version of a secret or config as a file in a container.
+/// A version of a secret or config, mounted as a file in a container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ValueMount {
-    /// What it is.
+    /// Whether this is a secret or a config.
     pub kind: ValueKind,
-    /// Which.
+    /// The id of the secret or config.
     pub object: NamedId,
-    /// Its name, for people.
+    /// The name of the secret or config, for display.
     pub name: String,
-    /// Which version of it.
+    /// The version number.
     pub number: u64,
     /// Absolute path in the container.
     pub target: String,
     /// Owner of the file.
     pub uid: u32,
-    /// Its group.
+    /// The file's group.
     pub gid: u32,
-    /// Its permissions.
+    /// The file's permissions.
     pub mode: u32,
-    /// Whether it is no file but a piece of a tar: the new volume at the target begins with what is in it.
+    /// Whether the content is a chunk of a tar archive that seeds the new volume at `target`,
+    /// instead of a file.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fills: bool,
 }
 
-/// Where secrets are in a container.
+/// The default directory for secrets in a container.
 const SECRETS: &str = "/run/secrets";
 
 impl ValueMount {
-    /// The newest version of a secret or config by its name, readable for everybody in the container. A target that does not begin at the root lies where
-    /// docker puts it.
+    /// Creates a world-readable mount of the newest version of the named secret or config. A
+    /// relative `target` is resolved as in Docker.
     #[must_use]
     pub fn newest(kind: ValueKind, name: &str, target: &str) -> Self {
         let target = match (target.starts_with('/'), kind) {
@@ -197,23 +201,23 @@ impl fmt::Display for ValueMount {
     }
 }
 
-/// Names a content that a node is told of.
+/// Identifies the content of a secret or config that is sent to a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ValueKey {
     /// The secret or config.
     pub object: NamedId,
-    /// Its version.
+    /// The version number.
     pub number: u64,
-    /// The task that it was made for, of a template.
+    /// For a template, the task for which it was rendered.
     pub task: Option<TaskId>,
 }
 
-/// A content on its way to a node, and in that node's memory.
+/// The content of a secret or config, as it is sent to a node and held in the node's memory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeValue {
-    /// Which.
+    /// The key.
     pub key: ValueKey,
-    /// Its bytes.
+    /// The content.
     pub data: Payload,
 }
 
@@ -230,13 +234,13 @@ impl crate::Delivered for NodeValue {
 }
 
 impl ContainerSpec {
-    /// Whether it gets any version of an object.
+    /// Returns whether the container mounts any version of `object`.
     #[must_use]
     pub fn uses(&self, object: NamedId) -> bool {
         self.values.iter().any(|mount| mount.object == object)
     }
 
-    /// Gives it the version `number` of an object wherever it gets another.
+    /// Changes all mounts of `object` to version `number`.
     pub fn take_version(&mut self, object: NamedId, number: u64) {
         self.values.iter_mut().filter(|mount| mount.object == object).for_each(|mount| mount.number = number);
     }

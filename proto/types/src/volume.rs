@@ -1,7 +1,7 @@
-//! Volumes: folders that nodes keep for containers under a name, and that outlive them. The state knows which node has the data of which, so
-//! a task that uses one goes there.
+//! Volumes: named directories on nodes that outlive the containers that use them.
 //!
-//! What decides where a volume comes to be is in `cluster-decide`; what its options mean to the kernel, in the node's runtime.
+//! The state records which node stores each volume, so that tasks that use it are scheduled there.
+//! `cluster-decide` places volumes, and the node's runtime interprets their mount options.
 
 mod moving;
 
@@ -13,65 +13,71 @@ use crate::{ContainerSpec, MountKind, NamedId, NodeId};
 
 pub use moving::{VolumeMove, VolumeStep};
 
-/// File systems whose data is on no node: in a share on the network, or in memory.
+/// The file system types whose data is not on a node's disk, but on a network share or in memory.
 const ELSEWHERE: [&str; 5] = ["nfs", "nfs4", "cifs", "smb3", "tmpfs"];
 
-/// Docker's label for a volume that no user has named. Its value is empty.
+/// Docker's label for an anonymous volume. Its value is empty.
 pub const ANONYMOUS_LABEL: &str = "com.docker.volume.anonymous";
 
-/// Docker's options of the driver `local`: `type`, `device` and `o`.
+/// The options of Docker's `local` volume driver: `type`, `device` and `o`.
 pub type VolumeOptions = BTreeMap<String, String>;
 
-/// A volume as a container gets it.
+/// A volume mount in a container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct VolumeMount {
-    /// Its name, which may be a template. Without one it belongs to the task alone, and goes with it.
+    /// The volume's name, which may be a template. If it is empty, the volume belongs to the task
+    /// and is removed with it.
     pub name: String,
-    /// Whether a new one begins empty, and not with what the image has there.
+    /// Whether a new volume starts empty instead of with a copy of the image's files at the mount
+    /// point.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_copy: bool,
-    /// The options of a new one.
+    /// The options to use if the volume is created.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub options: VolumeOptions,
-    /// The labels of a new one.
+    /// The labels to use if the volume is created.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
 }
 
 impl VolumeMount {
-    /// Whether the managers chose its name, for a mount or an image's `VOLUME` that had none.
+    /// Returns whether the managers generated the name, for an unnamed mount or an image's
+    /// `VOLUME`.
     #[must_use]
     pub fn is_anonymous(&self) -> bool {
         !self.name.is_empty() && self.labels.contains_key(ANONYMOUS_LABEL)
     }
 }
 
-/// What the state knows of a volume.
+/// The replicated metadata of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Volume {
-    /// The node that has its data. None before the first task uses it, and where no node has it.
+    /// The node that stores the data. It is `None` until a task first uses the volume, and for
+    /// volumes that are not node-local.
     pub node: Option<NodeId>,
-    /// Whether other nodes may have one of the same name, as the nodes of a global service do.
+    /// Whether this is a per-node volume, as used by global services. Other nodes may then have a
+    /// volume with the same name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub each_node: bool,
-    /// How it is mounted.
+    /// The mount options.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub options: VolumeOptions,
-    /// Its data is on its way to another node. No task gets it meanwhile.
+    /// The migration in progress, if any. No task can use the volume during a migration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<VolumeMove>,
-    /// Nodes that may still have a copy from a move, which goes.
+    /// The nodes that may still have a stale copy from a migration and must delete it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub remains: BTreeSet<NodeId>,
-    /// Its last move was taken back: its tasks may return to its node, also when that takes no others.
+    /// Whether the last migration was rolled back. The volume's tasks may then return to its node,
+    /// even if that node accepts no other tasks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub returned: bool,
 }
 
 impl Volume {
-    /// What it is found by among volumes: its name, and its node where others have one of that name.
+    /// Returns the lookup key: the name, plus the node for a per-node volume.
     #[must_use]
     pub fn key(&self, name: &str) -> String {
         match self.node.filter(|_| self.each_node) {
@@ -80,21 +86,23 @@ impl Volume {
         }
     }
 
-    /// The key of a node's own volume. No name has an `@` in it.
+    /// Returns the key of a per-node volume. It cannot collide with a name, because names never
+    /// contain `@`.
     #[must_use]
     pub fn key_on(name: &str, node: NodeId) -> String {
         format!("{name}@{node}")
     }
 }
 
-/// Whether the data of a volume with these options is on a node, and so holds its tasks there.
+/// Returns whether a volume with these options stores its data on one node, which binds its tasks
+/// to that node.
 #[must_use]
 pub fn is_on_node(options: &VolumeOptions) -> bool {
     options.get("type").is_none_or(|kind| !ELSEWHERE.contains(&kind.as_str()))
 }
 
 impl ContainerSpec {
-    /// The volumes with a name, in the order of the mounts.
+    /// Returns the named volumes, in mount order.
     pub fn volumes(&self) -> impl Iterator<Item = &VolumeMount> {
         self.mounts.iter().filter_map(|mount| match &mount.kind {
             MountKind::Volume(volume) if !volume.name.is_empty() => Some(volume),
@@ -102,7 +110,7 @@ impl ContainerSpec {
         })
     }
 
-    /// The volumes that two tasks should not write at the same time.
+    /// Returns the writable node-local volumes, which two tasks should not use at the same time.
     pub fn written_volumes(&self) -> impl Iterator<Item = &VolumeMount> {
         let writes = |mount: &&crate::Mount| !mount.read_only;
         self.mounts.iter().filter(writes).filter_map(|mount| match &mount.kind {
@@ -112,7 +120,8 @@ impl ContainerSpec {
     }
 }
 
-/// A volume that a task has, as [`crate::Task::volumes`] names them: in the order of [`ContainerSpec::volumes`].
+/// The ids of a task's volumes ([`crate::Task::volumes`]), in the order of
+/// [`ContainerSpec::volumes`].
 pub type TaskVolumes = Vec<NamedId>;
 
 #[cfg(test)]

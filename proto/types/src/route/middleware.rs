@@ -1,4 +1,5 @@
-//! What is done to a request on its way to a service, and to the answer: the options of a route whose order matters.
+//! Route middleware: the ordered options that process a request on its way to a service, and the
+//! response on its way back.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{Scheme, options};
 use crate::bytes::parse_bytes;
 
-/// How each is written.
+/// The syntax of each middleware, for error messages.
 const FORMS: [&str; 16] = [
     "allow=ADDRESS…",
     "basic-auth=USER:HASH…",
@@ -29,79 +30,80 @@ const FORMS: [&str; 16] = [
     "to-https",
     "use=NAME",
 ];
-/// The pattern of a redirect that names none.
+/// The pattern of a redirect that does not specify one.
 const EVERYTHING: &str = "^.*";
 
-/// Middlewares in the order in which a request meets them.
+/// A list of middleware, in the order in which it processes a request.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Chain(pub Vec<Middleware>);
 
-/// One thing that is done.
+/// One processing step for requests or responses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Middleware {
-    /// A request without TLS is sent to the same address with it.
+    /// Redirects an HTTP request to the same URL with HTTPS.
     ToHttps {
-        /// Whether clients may remember that.
+        /// Whether the redirect is permanent.
         is_permanent: bool,
     },
-    /// A client is sent elsewhere.
+    /// Redirects the client to another URL.
     Redirect {
-        /// What the whole address must be like.
+        /// The regular expression to match against the full URL.
         pattern: String,
-        /// What takes the place of that; `$1` is its first group.
+        /// The replacement, in which `$1` is the first capture group.
         to: String,
-        /// Whether clients may remember it.
+        /// Whether the redirect is permanent.
         is_permanent: bool,
     },
-    /// A pattern in the path, and what takes its place.
+    /// Rewrites the path, given a regular expression and its replacement.
     Rewrite(String, String),
-    /// The first of these that the path begins with is taken away.
+    /// Removes the first of these prefixes that matches the path.
     Strip(Vec<String>),
-    /// This is put before the path.
+    /// Adds a prefix to the path.
     Prefix(String),
-    /// Only these get in: lines as `htpasswd` writes them.
+    /// Requires HTTP basic authentication. The users are given as `htpasswd` lines.
     BasicAuth(Vec<String>),
-    /// Another service says who gets in, and these headers of its answer go on with the request.
+    /// Delegates authorization to another service, and copies the listed headers from its response
+    /// to the request.
     ForwardAuth(Target, Vec<String>),
-    /// Only clients with these addresses get in.
+    /// Allows only clients in these address ranges.
     Allow(Vec<IpNet>),
-    /// Clients with these addresses do not.
+    /// Denies clients in these address ranges.
     Deny(Vec<IpNet>),
-    /// A header of the request is set; to nothing, it is taken away.
+    /// Sets a request header. An empty value removes the header.
     RequestHeader(String, String),
-    /// The same of the answer.
+    /// Sets a response header. An empty value removes the header.
     ResponseHeader(String, String),
-    /// Most bytes of a request's body.
+    /// Limits the size of the request body, in bytes.
     MaxBody(u64),
-    /// Answers are packed for clients that take that.
+    /// Compresses responses for clients that accept it.
     Compress,
-    /// Answers with a status from … to get their body from another service.
+    /// Replaces the body of responses in these status ranges with a page from another service.
     ErrorPage(Target, Vec<(u16, u16)>),
-    /// The chain that has this name in the whole cluster.
+    /// Applies the cluster-wide chain with this name.
     Use(String),
 }
 
-/// A page of another service that has a route, named by the service or by the route's host.
+/// The URL of a page on another service that has a route.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Target {
-    /// Of the route.
+    /// The scheme of the service's route.
     pub scheme: Scheme,
     /// The service's name or alias, or the host of its route.
     pub host: String,
-    /// Of its containers; that of its route when absent.
+    /// The container port. Defaults to the port of the service's route.
     pub port: Option<u16>,
-    /// With its query.
+    /// The path, including the query.
     pub path: String,
 }
 
 impl Middleware {
-    /// From the key and the value of an option.
+    /// Parses a middleware from an option's key and value.
     ///
     /// # Errors
-    /// How it is written.
+    /// Returns a message that shows the expected syntax.
     pub fn read(key: &str, value: &str) -> Result<Self, String> {
         let words: Vec<String> = value.split_whitespace().map(ToOwned::to_owned).collect();
         let redirect = |pattern: &str, to: &str| Self::Redirect { pattern: pattern.into(), to: to.into(), is_permanent: key != "redirect" };
@@ -130,7 +132,7 @@ impl Middleware {
         })
     }
 
-    /// The other service that it asks.
+    /// Returns the other service to which this middleware sends requests, if any.
     #[must_use]
     pub fn target(&self) -> Option<&Target> {
         if let Self::ForwardAuth(target, _) | Self::ErrorPage(target, _) = self { Some(target) } else { None }
@@ -161,14 +163,14 @@ impl Middleware {
     }
 }
 
-/// Single addresses and subnets, of both kinds.
+/// Parses IPv4 and IPv6 addresses and subnets.
 ///
 /// # Errors
-/// Which word is neither.
+/// Returns a message that names the first invalid item.
 pub fn addresses(words: &[String]) -> Result<Vec<IpNet>, String> {
     let read = |word: &String| {
         let single = word.parse::<IpAddr>().map(IpNet::from);
-        word.parse().or(single).map_err(|_| format!("`{word}` is no address: write it like 192.0.2.7 or 10.0.0.0/8"))
+        word.parse().or(single).map_err(|_| format!("`{word}` is not an IP address or subnet: write it like 192.0.2.7 or 10.0.0.0/8"))
     };
     words.iter().map(read).collect()
 }
@@ -176,7 +178,7 @@ pub fn addresses(words: &[String]) -> Result<Vec<IpNet>, String> {
 fn statuses(word: &str) -> Result<(u16, u16), String> {
     let (from, to) = word.split_once('-').unwrap_or((word, word));
     let range = from.parse().ok().zip(to.parse().ok()).filter(|(from, to)| 400 <= *from && from <= to && *to < 600);
-    range.ok_or_else(|| format!("`{word}` is no status of an error: write it like 404 or 500-599"))
+    range.ok_or_else(|| format!("`{word}` is not an HTTP error status: write it like 404 or 500-599"))
 }
 
 fn spaced<T: ToString>(words: impl IntoIterator<Item = T>) -> String {
@@ -188,14 +190,15 @@ fn form(key: &str) -> String {
     match keys.iter().position(|known| *known == key) {
         Some(place) => format!("write {}", FORMS[place]),
         None => format!(
-            "`{key}` is no option: there are {}; and for a route itself port, protocol, sticky, timeout, drain, certificate, rule, priority, internal",
+            "unknown option `{key}`: the middleware options are {}; the route options are port, \
+             protocol, sticky, timeout, drain, certificate, rule, priority, internal",
             keys.join(", ")
         ),
     }
 }
 
 impl Chain {
-    /// The named chains that it uses.
+    /// Returns the names of the chains that this chain references.
     pub fn uses(&self) -> impl Iterator<Item = &str> {
         self.0.iter().filter_map(|middleware| if let Middleware::Use(name) = middleware { Some(name.as_str()) } else { None })
     }
@@ -226,7 +229,7 @@ impl FromStr for Target {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("`{text}` is no page of a service: write http://SERVICE:PORT/PATH");
+        let wrong = || format!("`{text}` is not a service URL: write http://SERVICE:PORT/PATH");
         let (scheme, rest) = text.split_once("://").ok_or_else(wrong)?;
         let (place, path) = rest.split_once('/').unwrap_or((rest, ""));
         let (host, port) = place.split_once(':').map_or((place, None), |(host, port)| (host, Some(port)));

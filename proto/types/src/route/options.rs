@@ -1,6 +1,7 @@
-//! Lists such as `port=8080,compress`. A value with a comma stands in double quotes, and a quote in there is written twice, as in docker's `--mount`.
+//! Option lists such as `port=8080,compress`. As in Docker's `--mount`, a value that contains a
+//! comma is put in double quotes, and a quote inside it is doubled.
 
-/// Keys and values in their order. A key alone has the empty value.
+/// Parses a list into keys and values, in order. A key without `=` has an empty value.
 pub(super) fn read(text: &str) -> Result<Vec<(String, String)>, String> {
     let (mut fields, mut field, mut is_quoted) = (Vec::new(), String::new(), false);
     let mut characters = text.chars().peekable();
@@ -13,14 +14,14 @@ pub(super) fn read(text: &str) -> Result<Vec<(String, String)>, String> {
         }
     }
     if is_quoted {
-        return Err("a quote is not closed".to_owned());
+        return Err("missing closing quote".to_owned());
     }
     fields.push(field);
     let pairs = fields.iter().filter(|field| !field.trim().is_empty()).map(|field| field.split_once('=').unwrap_or((field, "")));
     Ok(pairs.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned())).collect())
 }
 
-/// One of them, as it is read.
+/// Formats one option, with quotes if necessary.
 pub(super) fn write((key, value): (&str, String)) -> String {
     match value.as_str() {
         "" => key.to_owned(),

@@ -1,4 +1,4 @@
-//! What holds for all routes of a cluster: chains that have a name, and who stands before the hosts.
+//! Cluster-wide routing settings: named middleware chains, entry points and trusted load balancers.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -8,34 +8,35 @@ use serde::{Deserialize, Serialize};
 
 use super::{Chain, Middleware, Scheme};
 
-/// A node with this label set to `off` answers for no route, and gets no key.
+/// A node with this label set to `off` serves no routes and receives no private keys.
 pub const ROUTER_LABEL: &str = "cluster.router";
 
-/// See the module. A cluster has one at most, as a named object.
+/// The settings that apply to all routes. A cluster has at most one such named object.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Routing {
-    /// What `use=NAME` stands for. None of them uses another.
+    /// The chains that `use=NAME` refers to. A named chain cannot reference another.
     pub chains: BTreeMap<String, Chain>,
-    /// Names that labels have for ports 80 and 443, beside the usual ones.
+    /// Additional entry point names that Traefik labels may use for ports 80 and 443.
     pub entry_points: BTreeMap<String, Scheme>,
-    /// Balancers that are believed about who their client is.
+    /// The load balancers that are trusted to report the client's address.
     pub trusted: Vec<IpNet>,
-    /// Whether these say it by the PROXY protocol, and not in headers.
+    /// Whether the load balancers report it with the PROXY protocol instead of HTTP headers.
     pub proxy_protocol: bool,
 }
 
 impl Routing {
-    /// The name of its object.
+    /// The name of the object.
     pub const NAME: &str = "routing";
 
-    /// Whether an address is that of a balancer.
+    /// Returns whether `address` belongs to a trusted load balancer.
     #[must_use]
     pub fn trusts(&self, address: IpAddr) -> bool {
         self.trusted.iter().any(|trusted| trusted.contains(&address))
     }
 
-    /// A chain with the named ones written out. A name that nothing has stays.
+    /// Returns the middleware of `chain` with named chains expanded. References to unknown chains
+    /// are left in place.
     pub fn expand<'a>(&'a self, chain: &'a Chain) -> impl Iterator<Item = &'a Middleware> {
         chain.0.iter().flat_map(|middleware| {
             let named = if let Middleware::Use(name) = middleware { self.chains.get(name) } else { None };

@@ -1,5 +1,7 @@
-//! Rules as Traefik's versions 2 and 3 write them: ``Host(`a`) && !PathPrefix(`/b`)``. Read here; whether their patterns are any is judged by
-//! `decide::validate`.
+//! A parser for routing rules in the syntax of Traefik 2 and 3, such as ``Host(`a`) &&
+//! !PathPrefix(`/b`)``.
+//!
+//! Regular expressions are not checked here; `decide::validate` does that.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -8,45 +10,46 @@ use ipnet::IpNet;
 
 use super::addresses;
 
-/// Parentheses and negations within each other.
+/// The maximum nesting depth of parentheses and negations.
 const DEPTH: usize = 16;
 
-/// What a request must be like. `P` is a pattern: its text, or what a router has made of that.
+/// A condition on a request. `P` is the type of a regular expression: its source text or its
+/// compiled form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Rule<P = String> {
-    /// Each of these.
+    /// Matches if all rules match.
     All(Vec<Self>),
-    /// One of these.
+    /// Matches if any rule matches.
     Any(Vec<Self>),
-    /// Not this.
+    /// Matches if the rule does not match.
     Not(Box<Self>),
-    /// A part of it is this text.
+    /// Matches if a part of the request equals this text.
     Is(Matcher, String),
-    /// A part of it has this pattern.
+    /// Matches if a part of the request matches this regular expression.
     Like(Matcher, P),
-    /// Its path begins with this text, also in the middle of a segment.
+    /// Matches if the path starts with this text, even in the middle of a segment.
     PathPrefix(String),
-    /// Its client has one of these addresses.
+    /// Matches if the client's address is in one of these ranges.
     Client(Vec<IpNet>),
 }
 
-/// A part of a request.
+/// The part of a request that a rule tests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Matcher {
-    /// Its host, in small letters.
+    /// The host, in lower case.
     Host,
-    /// Its path.
+    /// The path.
     Path,
-    /// Its method.
+    /// The method.
     Method,
     /// A header.
     Header(String),
-    /// A parameter of its query.
+    /// A query parameter.
     Query(String),
 }
 
 impl Rule {
-    /// The only hosts that it takes; none when it may take any.
+    /// Returns the only hosts that the rule can match, or `None` if it can match any host.
     #[must_use]
     pub fn hosts(&self) -> Option<BTreeSet<&str>> {
         match self {
@@ -57,7 +60,7 @@ impl Rule {
         }
     }
 
-    /// The hosts that it names, whatever else it takes.
+    /// Returns the hosts that the rule names, even if it also matches others.
     #[must_use]
     pub fn named_hosts(&self) -> BTreeSet<&str> {
         match self {
@@ -66,16 +69,16 @@ impl Rule {
         }
     }
 
-    /// Whether it asks for nothing but one of its hosts.
+    /// Returns whether the rule only compares the host with a list of names.
     #[must_use]
     pub fn is_only_hosts(&self) -> bool {
         matches!(self, Self::Is(Matcher::Host, _)) || matches!(self, Self::Any(rules) if rules.iter().all(Self::is_only_hosts))
     }
 
-    /// The same with patterns that can be used.
+    /// Compiles the rule's regular expressions with `pattern`.
     ///
     /// # Errors
-    /// Those of `pattern`.
+    /// Returns the first error from `pattern`.
     pub fn compile<P, E>(self, pattern: &impl Fn(&str) -> Result<P, E>) -> Result<Rule<P>, E> {
         let each = |rules: Vec<Self>| rules.into_iter().map(|rule| rule.compile(pattern)).collect::<Result<_, E>>();
         Ok(match self {
@@ -100,7 +103,7 @@ impl FromStr for Rule {
     }
 }
 
-/// What is left of the text.
+/// A recursive descent parser that holds the remaining input.
 struct Reader<'a>(&'a str);
 
 impl Reader<'_> {
@@ -110,11 +113,11 @@ impl Reader<'_> {
     }
 
     fn one(&mut self, depth: usize) -> Result<Rule, String> {
-        let depth = depth.checked_sub(1).ok_or("it has too many parentheses within each other")?;
+        let depth = depth.checked_sub(1).ok_or("it is nested too deeply")?;
         if self.takes("!") {
             return Ok(Rule::Not(Box::new(self.one(depth)?)));
         }
-        let (name, rest) = self.0.split_once('(').ok_or_else(|| self.misses("something like Host(`shop.example.com`)"))?;
+        let (name, rest) = self.0.split_once('(').ok_or_else(|| self.misses("a matcher such as Host(`shop.example.com`)"))?;
         self.0 = rest;
         let rule = if name.is_empty() { self.any(depth)? } else { matcher(name.trim(), &self.list(",", Self::value)?)? };
         if self.takes(")") { Ok(rule) } else { Err(self.misses(")")) }
@@ -141,7 +144,7 @@ impl Reader<'_> {
     }
 
     fn misses(&self, what: &str) -> String {
-        if self.0.is_empty() { format!("{what} is missing at its end") } else { format!("{what} is missing before {:.40}", self.0) }
+        if self.0.is_empty() { format!("expected {what} at the end") } else { format!("expected {what} before {:.40}", self.0) }
     }
 }
 
@@ -149,7 +152,8 @@ fn joined(mut rules: Vec<Rule>, join: fn(Vec<Rule>) -> Rule) -> Rule {
     if rules.len() == 1 { rules.remove(0) } else { join(rules) }
 }
 
-/// Several values are version 2's way to say "any of them".
+/// Builds the rule for one matcher. In Traefik 2, a matcher with several values matches any of
+/// them.
 fn matcher(name: &str, values: &[String]) -> Result<Rule, String> {
     use Matcher::{Header, Host, Method, Path, Query};
     let any = |rule: fn(&str) -> Rule| joined(values.iter().map(|value| rule(value)).collect(), Rule::Any);
@@ -172,14 +176,15 @@ fn matcher(name: &str, values: &[String]) -> Result<Rule, String> {
         ("queryregexp", [key, value]) => Rule::Like(Query(key.clone()), value.clone()),
         _ => {
             return Err(format!(
-                "{name:.40} is no matcher: there are Host, HostRegexp, Path, PathPrefix, PathRegexp, Method and ClientIP, and with a name and a value \
-                 Header, HeaderRegexp, Query and QueryRegexp"
+                "unknown matcher {name:.40}: use Host, HostRegexp, Path, PathPrefix, PathRegexp, Method or \
+                 ClientIP; or, with a name and a value, Header, HeaderRegexp, Query or QueryRegexp"
             ));
         }
     })
 }
 
-/// The pattern that version 2 means by `{name}.example.com` or `/{id:[0-9]+}`; none when the text has no such part.
+/// Converts a Traefik 2 template such as `{name}.example.com` or `/{id:[0-9]+}` to a regular
+/// expression. Returns `None` if the text has no placeholder.
 fn template(text: &str, unsaid: &str) -> Option<String> {
     let has_name = text.split('{').skip(1).any(|rest| rest.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_'));
     let (mut pattern, mut part, mut depth) = (String::from("^"), String::new(), 0_usize);

@@ -1,14 +1,16 @@
-//! What routers count of the requests of a route. It is asked for when somebody looks, and never enters the log.
+//! The request statistics that routers collect for each route. They are fetched on demand and never
+//! written to the Raft log.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// Upper ends of the classes of times, in microseconds; one more class has all above.
+/// The upper bounds of the latency histogram's buckets, in microseconds. One more bucket holds all
+/// larger values.
 pub const TIME_BOUNDS: [u64; 15] =
     [1_000, 2_000, 4_000, 8_000, 16_000, 32_000, 64_000, 125_000, 250_000, 500_000, 1_000_000, 2_000_000, 4_000_000, 8_000_000, 16_000_000];
 
-/// The requests of one route to one revision, since a router began.
+/// The statistics of one route and service revision since the router started.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RouteTraffic {
@@ -16,58 +18,59 @@ pub struct RouteTraffic {
     pub service: String,
     /// The route's name.
     pub route: String,
-    /// Of the replicas that were asked; 0 where the router answered by itself.
+    /// The revision of the replicas that handled the requests, or 0 if the router itself responded.
     pub revision: u64,
-    /// How they were answered.
+    /// The response statistics.
     pub answers: Answers,
-    /// Requests that a replica of this revision failed, and that were tried again.
+    /// The number of requests that failed on a replica of this revision and were retried.
     pub retries: u64,
-    /// Requests that waited for a replica.
+    /// The number of requests that waited for a replica.
     pub held: u64,
-    /// Requests that these replicas have now, of any route.
+    /// The number of requests in flight on these replicas, across all routes.
     pub open: u64,
-    /// Replicas that are left alone now because they failed.
+    /// The replicas that are currently ejected because of failures.
     pub ejected: Vec<String>,
 }
 
-/// How requests were answered.
+/// Response counts by status and latency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Answers {
-    /// By the class of their status, 1xx to 5xx.
+    /// The counts by status class, from 1xx to 5xx.
     pub statuses: [u64; 5],
-    /// By the time until the answer began: see [`TIME_BOUNDS`].
+    /// A histogram of the time until the response started. See [`LATENCY_BUCKETS`].
     pub times: [u64; TIME_BOUNDS.len() + 1],
-    /// All these times together, in microseconds.
+    /// The sum of all latencies, in microseconds.
     pub time: u64,
 }
 
 impl Answers {
-    /// Counts one, with its microseconds.
+    /// Records one response. `time` is its latency in microseconds.
     pub fn note(&mut self, status: u16, time: u64) {
         self.statuses[usize::from(status / 100).clamp(1, 5) - 1] += 1;
         self.times[TIME_BOUNDS.partition_point(|bound| *bound < time)] += 1;
         self.time = self.time.saturating_add(time);
     }
 
-    /// How many.
+    /// Returns the number of responses.
     #[must_use]
     pub fn count(&self) -> u64 {
         sum(&self.statuses)
     }
 
-    /// How many had a status of 500 or above.
+    /// Returns the number of responses with a status of 500 or above.
     #[must_use]
     pub fn errors(&self) -> u64 {
         self.statuses[4]
     }
 
-    /// How many are of classes of times that begin at this one or later.
+    /// Returns the number of responses in buckets whose lower bound is at least `time`.
     #[must_use]
     pub fn slower_than(&self, time: Duration) -> u64 {
         sum(self.times.get(TIME_BOUNDS.partition_point(|bound| Duration::from_micros(*bound) < time) + 1..).unwrap_or_default())
     }
 
-    /// The end of the first class within which so many of a hundred were answered; the last end for all above it.
+    /// Returns the upper bound of the bucket that contains the given percentile, capped at the
+    /// largest bound.
     #[must_use]
     pub fn percentile(&self, percent: u64) -> Duration {
         let wanted = sum(&self.times).saturating_mul(percent).div_ceil(100);
@@ -75,13 +78,14 @@ impl Answers {
         Duration::from_micros(TIME_BOUNDS[(0..last).find(|class| sum(&self.times[..=*class]) >= wanted).unwrap_or(last)])
     }
 
-    /// Of both together.
+    /// Returns the sum of both sets of counters.
     #[must_use]
     pub fn and(&self, other: &Self) -> Self {
         self.zip(other, u64::saturating_add)
     }
 
-    /// What came since an earlier reading. Where that was higher, the router has begun anew.
+    /// Returns the increase since an earlier sample. If that sample is higher, the router has
+    /// restarted and the current counters are returned.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         if self.count() < earlier.count() { *self } else { self.zip(earlier, u64::saturating_sub) }
@@ -96,7 +100,7 @@ impl Answers {
     }
 }
 
-/// A node may say any numbers.
+/// Sums without overflow, because nodes can report arbitrary numbers.
 fn sum(counts: &[u64]) -> u64 {
     counts.iter().fold(0, |sum, count| sum.saturating_add(*count))
 }

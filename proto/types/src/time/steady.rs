@@ -1,38 +1,41 @@
-//! A time that only moves forward, at nearly the rate of real time, whatever is done to the wall clock. Pure: clocks of managers and agents
-//! feed it with what they read.
+//! A clock that only moves forward, at nearly the real rate, even if the wall clock is changed.
+//!
+//! It performs no I/O. Managers and agents pass in their readings of the system clocks.
 
 use std::time::Duration;
 
 use super::Timestamp;
 
-/// A time that is further ahead than this is not followed.
+/// A timestamp that is at least this far ahead is ignored.
 const BELIEVED: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// What a machine's two clocks say at the same moment.
+/// A simultaneous reading of a host's monotonic clock and wall clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Moment {
-    /// Real time since some moment of the past. Nobody can set it.
+    /// The time elapsed since an arbitrary starting point. This clock cannot be set.
     pub running: Duration,
-    /// The wall clock, as the time since 1970. Somebody may set it.
+    /// The wall clock time since the Unix epoch. This clock can be set at any time.
     pub wall: Duration,
 }
 
-/// A clock that slews towards the wall clock and never jumps (failures C9): its last reading, and when that was made.
+/// A clock that slews toward the wall clock and never jumps with it. It stores its last reading and
+/// the time of that reading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Steady {
-    /// As the time since 1970.
+    /// The last reading, as the time since the Unix epoch.
     reading: Duration,
     made_at: Duration,
 }
 
 impl Steady {
-    /// Begins at what the wall clock says.
+    /// Creates a clock that starts at the wall clock time.
     #[must_use]
     pub fn begin(now: Moment) -> Self {
         Self { reading: now.wall, made_at: now.running }
     }
 
-    /// What it says now: it follows the wall clock at between 0.9 and 1.1 times the rate of real time.
+    /// Returns the current time. The clock follows the wall clock at 0.9 to 1.1 times the real
+    /// rate.
     pub fn read(&mut self, now: Moment) -> Timestamp {
         let passed = now.running.saturating_sub(self.made_at);
         self.reading = now.wall.clamp(self.reading + passed * 9 / 10, self.reading + passed * 11 / 10);
@@ -40,10 +43,11 @@ impl Steady {
         Timestamp::of(self.reading)
     }
 
-    /// Goes on from `at` when that is later than now: the time that others have counted on already. What is a day or more ahead comes from a
-    /// clock that was set wrong, and is not followed.
+    /// Advances the clock to `at`, a timestamp from another node, if that is later. A timestamp
+    /// that is a day or more ahead must come from a misconfigured clock and is ignored.
     pub fn reach(&mut self, at: Timestamp, now: Moment) {
-        // The last reading may be a day old: what has passed since is no lead of the others.
+        // Refresh first. The last reading may be a day old, and that must not count as the other
+        // clock being ahead.
         self.read(now);
         let at = Duration::from_millis(at.0);
         if at < self.reading + BELIEVED {
@@ -104,7 +108,8 @@ mod tests {
             prop_assert!((0.9 * real - 0.002..=1.1 * real + 0.002).contains(&read), "{read} s in {real} s");
         }
 
-        /// Each manager's wall clock is right to 50 ms. Only who leads reads its clock; the others may not have for days.
+        /// Each manager's wall clock is accurate to 50 ms. Only the leader reads its clock, so a
+        /// follower's last reading may be days old.
         #[test]
         fn the_leaders_time_is_the_wall_clocks_however_often_the_leader_changes(
             wrong in prop::array::uniform3(0u64..50),

@@ -1,51 +1,53 @@
-//! How the data of a volume comes to another node. A move has a name of its own, so that only the one that runs can end it; whoever copies the data
-//! is no part of the state (docs/decisions/0026-a-volume-moves-whole-or-not-at-all.md).
+//! The migration of a volume's data to another node.
+//!
+//! Each move has an id, so only the current move can be completed or aborted. The process that
+//! copies the data is not part of the state. See docs/decisions/0026.
 
 use serde::{Deserialize, Serialize};
 
 use super::Volume;
 use crate::{NodeId, RequestId};
 
-/// A move that is under way.
+/// A volume move in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct VolumeMove {
-    /// Its name. Volumes that move together share it.
+    /// The id of the move. Volumes that move together share it.
     pub id: RequestId,
-    /// The node that gets the data.
+    /// The destination node.
     pub to: NodeId,
 }
 
-/// One step of it.
+/// A step of a volume move.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeStep {
-    /// It begins: tasks that use the volume end, and none gets it.
+    /// Starts the move. Tasks that use the volume are stopped, and no new task can use it.
     Leave(VolumeMove),
-    /// All of the data is on the other node, and the volume with it.
+    /// Completes the move after all data has been copied to the destination.
     Arrive(RequestId),
-    /// The move came to nothing: the volume stays where it was.
+    /// Aborts the move. The volume stays on its node.
     Stay(RequestId),
-    /// A node no longer has a copy from a move.
+    /// Records that a node has deleted its stale copy.
     Clear(NodeId),
 }
 
 impl Volume {
-    /// Whether anything is noted of a move.
+    /// Returns whether the volume has any state related to a move.
     pub(crate) fn has_moved(&self) -> bool {
         self.moving.is_some() || !self.remains.is_empty() || self.returned
     }
 
-    /// Its data is on this node from now on, or begins there.
+    /// Records that `node` now stores the data, and returns the previous node.
     pub fn settle(&mut self, node: NodeId) -> Option<NodeId> {
         self.returned = false;
         self.remains.remove(&node);
         self.node.replace(node)
     }
 
-    /// Takes a step, or says why it cannot.
+    /// Applies a step of a move.
     ///
     /// # Errors
-    /// What is in the way. The volume is as it was.
+    /// Returns the reason that the step is invalid, and leaves the volume unchanged.
     pub fn step(&mut self, step: &VolumeStep) -> Result<(), String> {
         match step {
             VolumeStep::Leave(next) => self.leave(next)?,
@@ -66,25 +68,25 @@ impl Volume {
 
     fn leave(&mut self, next: &VolumeMove) -> Result<(), String> {
         if self.moving.as_ref().is_some_and(|moving| moving != next) {
-            return Err("it moves already".to_owned());
+            return Err("it is already being moved".to_owned());
         }
         if self.each_node || !self.options.is_empty() {
-            return Err("its data is not a single folder of the cluster's".to_owned());
+            return Err("per-node volumes and volumes with mount options cannot be moved".to_owned());
         }
         if self.node.is_none_or(|node| node == next.to) {
-            return Err(format!("there is nothing to bring to node {}", next.to));
+            return Err(format!("there is no data to move to node {}", next.to));
         }
         if self.remains.contains(&next.to) {
-            return Err(format!("node {} still has an old copy of it, which is being deleted", next.to));
+            return Err(format!("node {} still has a stale copy of it, which is being deleted", next.to));
         }
         self.moving = Some(next.clone());
         Ok(())
     }
 
-    /// Where it was to go.
+    /// Ends the move with the given id and returns its destination.
     fn end(&mut self, id: RequestId) -> Result<NodeId, String> {
         let ended = self.moving.take_if(|moving| moving.id == id);
-        ended.map(|moving| moving.to).ok_or_else(|| "that move is over".to_owned())
+        ended.map(|moving| moving.to).ok_or_else(|| "that move has already ended".to_owned())
     }
 }
 
@@ -98,14 +100,14 @@ mod tests {
         let [first, second] = [1, 2].map(RequestId::from_bits);
         let leave = |id, to| VolumeStep::Leave(VolumeMove { id, to });
         let mut volume = Volume { node: Some(one), ..Volume::default() };
-        assert!(volume.step(&leave(first, one)).is_err(), "it is there");
+        assert!(volume.step(&leave(first, one)).is_err(), "the volume is already on that node");
         volume.step(&leave(first, two)).unwrap();
         assert!(volume.step(&leave(second, three)).is_err(), "two moves at once");
         assert!(volume.step(&VolumeStep::Arrive(second)).is_err());
         volume.step(&VolumeStep::Stay(first)).unwrap();
         assert_eq!((volume.node, &volume.moving, volume.remains.contains(&two)), (Some(one), &None, true));
-        assert!(volume.step(&VolumeStep::Arrive(first)).is_err(), "it came to nothing");
-        assert!(volume.step(&leave(second, two)).is_err(), "what is there now goes first");
+        assert!(volume.step(&VolumeStep::Arrive(first)).is_err(), "the move was aborted");
+        assert!(volume.step(&leave(second, two)).is_err(), "the stale copy must be deleted first");
         volume.step(&VolumeStep::Clear(two)).unwrap();
         volume.step(&leave(second, two)).unwrap();
         volume.step(&VolumeStep::Arrive(second)).unwrap();
