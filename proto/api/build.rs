@@ -1,5 +1,8 @@
-//! Compiles the `.proto` files without `protoc`, and makes the tables of who may call what and who answers. A method without `allow` fails the
-//! build, and so does one of Control that has no place, or another one than what it does asks for.
+//! Compiles the `.proto` files without `protoc`, and generates the authorization and RPC routing
+//! tables.
+//!
+//! The build fails if a method has no `allow` option, or if a `Control` method has no `place`
+//! option or one that does not match whether it changes state.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -8,7 +11,7 @@ use prost_reflect::{DescriptorPool, MethodDescriptor, Value};
 
 const FILES: [&str; 8] = ["options", "types", "relay", "control", "images", "local", "node", "raft"];
 
-/// Messages that hold a key or a secret: `src/secret.rs` prints them without.
+/// The messages that contain a key or a secret. `src/redact.rs` implements `Debug` for them.
 const SECRET: [&str; 12] = [
     "ImportCertificateRequest",
     "SetIssuerRequest",
@@ -32,7 +35,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("callers.rs"), callers(&compiler.descriptor_pool())?)?;
     std::fs::write(out.join("places.rs"), places(&compiler.descriptor_pool())?)?;
-    // What the relay passes on is not copied at each step, nor a network view for each node.
+    // Use `Bytes`, so that relayed data is not copied at each hop and network views are not copied
+    // for each node.
     let shared = [".cluster.v1.ToNode", ".cluster.v1.FromNode", ".cluster.v1.NetworkPiece"];
     let config = shared.into_iter().fold(tonic_prost_build::configure(), tonic_prost_build::Builder::bytes);
     let config = config.skip_debug(SECRET.map(|message| format!(".cluster.v1.{message}")));
@@ -40,7 +44,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// The match from a method's path to its callers, as Rust source.
+/// Generates the table from method path to allowed callers, as Rust source.
 fn callers(pool: &DescriptorPool) -> Result<String, Box<dyn std::error::Error>> {
     let allow = pool.get_extension_by_name("cluster.v1.allow").ok_or("options.proto has no `allow`")?;
     let mut source = String::from("&[\n");
@@ -50,7 +54,7 @@ fn callers(pool: &DescriptorPool) -> Result<String, Box<dyn std::error::Error>> 
             let allowed = options.get_extension(&allow);
             let numbers: Vec<i32> = allowed.as_list().unwrap_or(&[]).iter().filter_map(Value::as_enum_number).collect();
             if numbers.is_empty() {
-                return Err(format!("{} says nobody may call it: give it `option (allow)`", method.full_name()).into());
+                return Err(format!("{} has no allowed callers: add `option (allow)`", method.full_name()).into());
             }
             let callers: Vec<String> = numbers.iter().map(|number| caller(*number)).collect::<Result<_, _>>()?;
             writeln!(source, "    (\"/{}/{}\", &[{}]),", service.full_name(), method.name(), callers.join(", "))?;
@@ -74,7 +78,8 @@ fn caller(number: i32) -> Result<String, String> {
     Ok(format!("CallerKind::{name}"))
 }
 
-/// The list of paths with who answers, as Rust source. Those that are not in it are answered by whoever is asked.
+/// Generates the table from method path to handling manager, as Rust source. Unlisted methods are
+/// handled by the manager that receives them.
 fn places(pool: &DescriptorPool) -> Result<String, Box<dyn std::error::Error>> {
     let option = pool.get_extension_by_name("cluster.v1.place").ok_or("options.proto has no `place`")?;
     let mut source = String::from("&[\n");
@@ -97,15 +102,16 @@ fn places(pool: &DescriptorPool) -> Result<String, Box<dyn std::error::Error>> {
     Ok(source)
 }
 
-/// What changes something carries the key of its request; all else is answered without a leader too, unless it is a stream.
+/// Checks a `Control` method's `place` option. Methods that change state have a `request_id` and
+/// need the leader. All others must work without a leader, unless they return a stream.
 fn check(method: &MethodDescriptor, place: Option<i32>) -> Result<(), String> {
     let name = method.full_name();
     let changes = method.input().get_field_by_name("request_id").is_some();
     match place {
-        None => Err(format!("{name} does not say who answers: give it `option (place)`")),
+        None => Err(format!("{name} does not specify which manager handles it: add `option (place)`")),
         Some(_) if method.is_server_streaming() => Ok(()),
-        Some(3) if changes => Err(format!("{name} has a `request_id`, so it changes something: only the leader can answer it")),
-        Some(1 | 2) if !changes => Err(format!("{name} has no `request_id`, so it changes nothing: its place is LEADER_OR_OLD")),
+        Some(3) if changes => Err(format!("{name} has a `request_id`, so it changes state and must be handled by the leader")),
+        Some(1 | 2) if !changes => Err(format!("{name} has no `request_id`, so it is read-only and its place must be LEADER_OR_OLD")),
         Some(_) => Ok(()),
     }
 }

@@ -1,4 +1,7 @@
-//! The caller of a request, as handlers see it. Put there by the guard; a handler that finds none was reached around the guard and refuses.
+//! The authenticated caller of a request.
+//!
+//! The authorization layer adds it to each request. A handler that finds none rejects the request,
+//! because it must have bypassed that layer.
 
 use cluster_types::{NamedId, NodeId};
 use tonic::Status;
@@ -6,13 +9,14 @@ use tonic::Status;
 use crate::callers::CallerKind;
 use crate::incoming::Peer;
 
-/// The header in which a manager names the caller that it passes a request on for. Honoured from managers only (failures H9).
+/// The header in which a manager identifies the original caller of a request that it forwards. It
+/// is accepted only from managers.
 pub const FORWARDED: &str = "cluster-forwarded";
 
-/// The header in which somebody shows an access token.
+/// The header that carries an access token.
 pub const TOKEN: &str = "cluster-token";
 
-/// The words for the kinds in [`FORWARDED`].
+/// The names of the caller kinds in [`FORWARDED_HEADER`].
 const KINDS: [(CallerKind, &str); 7] = [
     (CallerKind::Anyone, "anyone"),
     (CallerKind::Worker, "worker"),
@@ -23,32 +27,33 @@ const KINDS: [(CallerKind, &str); 7] = [
     (CallerKind::Operator, "operator"),
 ];
 
-/// Who calls.
+/// The identity and permissions of a request's sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Caller {
-    /// What it may call.
+    /// The kind of caller, which determines the methods that it may call.
     pub kind: CallerKind,
-    /// Its node, when a certificate told it. Of people: the manager that they came through, unless it was this one.
+    /// The caller's node, if it presented a certificate. For a forwarded user request, this is the
+    /// manager that forwarded it.
     pub node: Option<NodeId>,
-    /// The access token that it has shown.
+    /// The access token that the caller presented.
     pub token: Option<NamedId>,
 }
 
 impl Caller {
-    /// Whoever may open a daemon's socket.
+    /// A local user who can open the daemon's socket.
     pub const OPERATOR: Self = Self { kind: CallerKind::Operator, node: None, token: None };
-    /// Who has shown nothing.
+    /// An unauthenticated client.
     pub const ANYONE: Self = Self { kind: CallerKind::Anyone, node: None, token: None };
 
-    /// The caller of a request.
+    /// Returns the caller of a request.
     ///
     /// # Errors
-    /// `INTERNAL` when no guard has seen the request.
+    /// Returns `INTERNAL` if the request did not pass through the authorization layer.
     pub fn of<T>(request: &tonic::Request<T>) -> Result<Self, Status> {
-        request.extensions().get::<Self>().copied().ok_or_else(|| Status::internal("the request was not checked by the guard"))
+        request.extensions().get::<Self>().copied().ok_or_else(|| Status::internal("the request bypassed authorization"))
     }
 
-    /// The caller at the other end of a connection.
+    /// Derives the caller from the peer of a connection.
     #[must_use]
     pub fn from_peer(peer: Option<&Peer>) -> Self {
         match peer {
@@ -60,7 +65,7 @@ impl Caller {
         }
     }
 
-    /// The value of [`FORWARDED`] that names this caller.
+    /// Formats this caller as a value of [`FORWARDED_HEADER`].
     #[must_use]
     pub fn forwarded(self) -> String {
         let kind = KINDS.iter().find(|(kind, _)| *kind == self.kind).map_or("anyone", |(_, word)| word);
@@ -71,7 +76,7 @@ impl Caller {
         }
     }
 
-    /// Reads a value of [`FORWARDED`].
+    /// Parses a value of [`FORWARDED_HEADER`].
     #[must_use]
     pub fn from_forwarded(text: &str) -> Option<Self> {
         let mut words = text.split(' ');

@@ -1,28 +1,34 @@
-//! Who may call which method: a table made by the build from `option (allow)` in the `.proto` files. A path that is not in it is refused.
+//! The table of which callers may call which method.
+//!
+//! The build script generates it from `option (allow)` in the `.proto` files. Methods that are not
+//! in the table are rejected.
 
 use cluster_types::{Access, Role};
 
-/// Who a caller is, told by its certificate or by the socket it came through.
+/// The kind of a caller, determined from its certificate, its access token or the socket that it
+/// used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum CallerKind {
-    /// No certificate.
+    /// An unauthenticated client.
     Anyone,
-    /// A worker's certificate.
+    /// A node with a worker certificate.
     Worker,
-    /// A manager's certificate.
+    /// A node with a manager certificate.
     Manager,
-    /// A node's certificate that has ended.
+    /// A node with an expired certificate.
     Expired,
-    /// An access token that sees.
+    /// An access token with the role `read`.
     Reader,
-    /// An access token that changes services.
+    /// An access token with the role `deploy`.
     Deployer,
-    /// Root or the group `cluster` on a daemon's unix socket, or an access token that is worth as much.
+    /// Root or a member of the group `cluster` on the daemon's Unix socket, or an access token with
+    /// the role `operator`.
     Operator,
 }
 
 impl CallerKind {
-    /// Whether a caller has the rights of another kind. Every kind of access token has those of the lesser ones.
+    /// Returns whether this kind has the permissions of `least`. Each access level includes the
+    /// lower ones.
     fn includes(self, least: Self) -> bool {
         let level = |kind| [Self::Reader, Self::Deployer, Self::Operator].iter().position(|level| *level == kind);
         self == least || least == Self::Anyone || level(least).is_some_and(|least| level(self) >= Some(least))
@@ -51,14 +57,15 @@ impl From<Role> for CallerKind {
 /// Every method's path with the callers that may use it.
 pub const TABLE: &[(&str, &[CallerKind])] = include!(concat!(env!("OUT_DIR"), "/callers.rs"));
 
-/// Whether `caller` may call the method at `path` (`/cluster.v1.Control/ListNodes`). Methods for anyone are open to all.
+/// Returns whether `caller` may call the method at `path`, such as `/cluster.v1.Control/ListNodes`.
+/// Every kind may call the methods that allow `Anyone`.
 #[must_use]
 pub fn allowed(path: &str, caller: CallerKind) -> bool {
     let callers = TABLE.iter().find(|(known, _)| *known == path).map_or(&[] as &[CallerKind], |(_, callers)| *callers);
     callers.iter().any(|least| caller.includes(*least))
 }
 
-/// Whether there is such a method. A later version may have more.
+/// Returns whether this version has a method at `path`. A newer version may have more methods.
 #[must_use]
 pub fn known(path: &str) -> bool {
     TABLE.iter().any(|(known, _)| *known == path)
@@ -77,7 +84,7 @@ mod tests {
         assert!(!allowed("/cluster.v1.Ca/Nothing", CallerKind::Manager));
     }
 
-    /// The document shows the whole table as it is.
+    /// Checks that the table in the documentation is up to date.
     #[test]
     fn the_document_says_who_may_call_what() {
         let columns = [

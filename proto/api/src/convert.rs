@@ -1,8 +1,12 @@
-//! Conversions between the domain's types and the wire's, one file per object.
+//! Conversions between domain types and protobuf messages, with one file per object.
 //!
-//! To the wire (`From<&types::X> for pb::X`) nothing can go wrong; fields that only the leader knows (`Node.leader`, `Service.running`,
-//! `Task.service_name` …) stay empty for it to fill in. From the wire (`TryFrom<pb::X>`) nothing is trusted: an unknown enum number, a
-//! missing message, an id or number that does not fit is an error that names the field. Whether a value makes sense is not judged here.
+//! Encoding (`From<&types::X> for pb::X`) cannot fail. Fields that only the leader can compute,
+//! such as `Node.leader`, `Service.running` and `Task.service_name`, are left empty for it to fill
+//! in.
+//!
+//! Decoding (`TryFrom<pb::X>`) treats its input as untrusted. An unknown enum value, a missing
+//! message, or a malformed id or number produces an error that names the field. Semantic validation
+//! happens elsewhere.
 
 mod assignment;
 mod certificate;
@@ -32,23 +36,23 @@ use cluster_types::{Meta, Timestamp, Version};
 
 use crate::pb;
 
-/// A field of a message that cannot be read, with the path to it (`spec.task.container.mounts[0].kind`).
+/// An invalid field of a message, with its path, such as `spec.task.container.mounts[0].kind`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {reason}")]
 pub struct FieldError {
     /// Path of the field in its message.
     pub field: String,
-    /// What is wrong with it.
+    /// The reason that the field is invalid.
     pub reason: String,
 }
 
 impl FieldError {
-    /// An error of one field.
+    /// Creates an error for `field`.
     pub fn new(field: impl Into<String>, reason: impl Into<String>) -> Self {
         Self { field: field.into(), reason: reason.into() }
     }
 
-    /// The same error, seen from the message that holds `outer`.
+    /// Prefixes the field's path with `outer`, the field that contains it.
     #[must_use]
     pub fn within(mut self, outer: &str) -> Self {
         self.field = if self.field.starts_with('[') { format!("{outer}{}", self.field) } else { format!("{outer}.{}", self.field) };
@@ -56,29 +60,29 @@ impl FieldError {
     }
 }
 
-/// A message that must be there, converted.
+/// Converts a required message.
 fn required<P, T: TryFrom<P, Error = FieldError>>(field: &str, message: Option<P>) -> Result<T, FieldError> {
     let message = message.ok_or_else(|| FieldError::new(field, "is missing"))?;
     T::try_from(message).map_err(|error| error.within(field))
 }
 
-/// A message that may be absent, converted.
+/// Converts an optional message.
 fn optional<P, T: TryFrom<P, Error = FieldError>>(field: &str, message: Option<P>) -> Result<Option<T>, FieldError> {
     message.map(|message| T::try_from(message).map_err(|error| error.within(field))).transpose()
 }
 
-/// Each message of a list, converted.
+/// Converts each message of a repeated field.
 fn list<P, T: TryFrom<P, Error = FieldError>>(field: &str, messages: Vec<P>) -> Result<Vec<T>, FieldError> {
     let convert = |(index, message)| T::try_from(message).map_err(|error: FieldError| error.within(&format!("[{index}]")).within(field));
     messages.into_iter().enumerate().map(convert).collect()
 }
 
-/// An enum by its number.
+/// Converts an enum from its number.
 fn variant<P: TryFrom<i32>, T: From<P>>(field: &str, number: i32) -> Result<T, FieldError> {
     P::try_from(number).map(T::from).map_err(|_| FieldError::new(field, format!("{number} is not a known value")))
 }
 
-/// Two enums with the same values, converted both ways: of the domain, and of the wire.
+/// Implements conversion in both directions between a domain enum and a protobuf enum.
 macro_rules! same_values {
     ($domain:ty, $wire:ty: $($left:ident = $right:ident),+ $(,)?) => {
         impl From<$domain> for $wire {
@@ -100,12 +104,12 @@ macro_rules! same_values {
 }
 use same_values;
 
-/// A text that must parse: an id, an address.
+/// Parses a string field, such as an id or an address.
 fn parsed<T: std::str::FromStr<Err: std::fmt::Display>>(field: &str, text: &str) -> Result<T, FieldError> {
     text.parse().map_err(|error: T::Err| FieldError::new(field, error.to_string()))
 }
 
-/// A duration in whole milliseconds; saturates after half a billion years.
+/// Converts a duration to whole milliseconds, saturating on overflow.
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

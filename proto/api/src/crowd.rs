@@ -1,5 +1,7 @@
-//! Connections and requests of callers without a certificate: so many for each address, and in all. A new one is always let in; the one
-//! that has been there longest goes. So a host that fills a manager's port is in the way of nobody but itself (failures H14).
+//! Limits the connections and requests of unauthenticated clients, per address and in total.
+//!
+//! A new one is always admitted, and the oldest is evicted to make space. A host that floods a
+//! manager's port therefore blocks only itself.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::net::{IpAddr, Ipv6Addr};
@@ -9,11 +11,11 @@ use std::task::{Context, Poll};
 use futures::FutureExt as _;
 use tokio::sync::oneshot;
 
-/// The connections of one kind, or the requests.
+/// Limits one kind of connection or request.
 pub(crate) struct Crowd {
-    /// Most of one address.
+    /// The limit per source address.
     each: usize,
-    /// Most of all.
+    /// The total limit.
     all: usize,
     table: Mutex<Table>,
 }
@@ -21,13 +23,13 @@ pub(crate) struct Crowd {
 #[derive(Default)]
 struct Table {
     next: u64,
-    /// By age. Dropping a sender sends its guest away.
+    /// The entries, oldest first. Dropping a sender evicts its entry.
     inside: BTreeMap<u64, (IpAddr, oneshot::Sender<()>)>,
-    /// Of each address the oldest first.
+    /// The entries of each address, oldest first.
     by_address: HashMap<IpAddr, VecDeque<u64>>,
 }
 
-/// The place of one of them.
+/// The slot of one admitted connection or request. Dropping it frees the slot.
 pub(crate) struct Guest {
     number: u64,
     crowd: Arc<Crowd>,
@@ -40,7 +42,7 @@ impl Crowd {
         Arc::new(Self { each, all, table: Mutex::default() })
     }
 
-    /// Lets one in, and sends another one away when there is no room.
+    /// Admits a connection or request, and evicts an older one if a limit is exceeded.
     pub(crate) fn enter(self: &Arc<Self>, address: IpAddr) -> Guest {
         let address = home(address);
         let (sender, sent_away) = oneshot::channel();
@@ -77,12 +79,12 @@ impl Table {
 }
 
 impl Guest {
-    /// Ends when this one must make room for others. It may be asked again after that.
+    /// Completes when this slot is evicted. It may be called again afterwards.
     pub(crate) async fn sent_away(&mut self) {
         std::future::poll_fn(|cx| self.poll_sent_away(cx)).await;
     }
 
-    /// [`Guest::sent_away`], step by step.
+    /// The polling form of [`ConnectionSlot::evicted`].
     pub(crate) fn poll_sent_away(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.is_over = self.is_over || self.sent_away.poll_unpin(cx).is_ready();
         if self.is_over { Poll::Ready(()) } else { Poll::Pending }
@@ -95,7 +97,8 @@ impl Drop for Guest {
     }
 }
 
-/// Who counts as one: an IPv4 address, or the network that one IPv6 host is given.
+/// Returns the key for the per-address limit: the IPv4 address, or the IPv6 /64 network, since one
+/// host usually has a whole /64.
 fn home(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)).into(),
@@ -120,7 +123,7 @@ mod tests {
         assert!(!is_there(&mut first) && is_there(&mut second) && is_there(&mut third) && is_there(&mut other));
         drop(second);
         let mut fourth = enter("::ffff:10.0.0.1");
-        assert!(is_there(&mut third) && is_there(&mut fourth), "a place was free");
+        assert!(is_there(&mut third) && is_there(&mut fourth), "a slot was free");
     }
 
     #[test]

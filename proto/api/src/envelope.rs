@@ -1,7 +1,9 @@
-//! Seals secrets and configs on their way from a manager to a node, with a key that the node makes for each session.
+//! Encrypts secrets and configs between a manager and a node, with a key that the node generates
+//! for each session.
 //!
-//! The connection is encrypted without it. But the libraries that carry a message keep their buffers for the next one, so without an envelope a secret would
-//! still lie in the memory of a node whose containers no longer use it.
+//! The connection is already encrypted by TLS. However, the transport libraries reuse their
+//! buffers, so without this layer a secret would stay in a node's memory after its containers have
+//! stopped using it.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, Nonce, RandomizedNonceKey};
 use aws_lc_rs::error::Unspecified;
@@ -9,50 +11,51 @@ use cluster_types::{Delivery, NodeValue};
 
 use crate::{FieldError, pb};
 
-/// Seals and opens the values of one session.
+/// Encrypts and decrypts the secrets and configs of one session.
 #[derive(Debug)]
 pub struct Envelope(RandomizedNonceKey);
 
 impl Envelope {
-    /// A new one, with the key that the other side needs.
+    /// Generates a key, and returns the envelope together with the key to send to the peer.
     ///
     /// # Panics
-    /// When the system has no randomness.
+    /// Panics if the system's random number generator fails.
     #[must_use]
-    #[expect(clippy::expect_used, reason = "nothing goes without randomness")]
+    #[expect(clippy::expect_used, reason = "the daemon cannot work without a random number generator")]
     pub fn new() -> (Self, Vec<u8>) {
         let mut key = vec![0; AES_256_GCM.key_len()];
         aws_lc_rs::rand::fill(&mut key).expect("randomness");
-        (Self::of(&key).expect("the key has the length that is asked for"), key)
+        (Self::of(&key).expect("the key has the cipher's key length"), key)
     }
 
-    /// That of a key; none when it is not a key, as from a node that does not know envelopes.
+    /// Creates an envelope from `key`. Returns `None` if the key is invalid, such as the empty key
+    /// of a node that predates envelopes.
     #[must_use]
     pub fn of(key: &[u8]) -> Option<Self> {
         RandomizedNonceKey::new(&AES_256_GCM, key).ok().map(Self)
     }
 
-    /// Seals what is in a piece.
+    /// Encrypts the contents of a chunk.
     ///
     /// # Panics
-    /// Never: the cipher takes more than a message can have.
+    /// Never panics in practice, because the cipher's size limit is larger than any message.
     #[must_use]
     #[expect(clippy::expect_used, reason = "messages are small")]
     pub fn seal(&self, mut piece: pb::ValuePiece) -> pb::ValuePiece {
         for value in &mut piece.put {
-            let nonce = self.0.seal_in_place_append_tag(Aad::empty(), &mut value.data).expect("it is not that large");
+            let nonce = self.0.seal_in_place_append_tag(Aad::empty(), &mut value.data).expect("a message is below the cipher's size limit");
             value.nonce = nonce.as_ref().to_vec();
         }
         piece
     }
 
-    /// What is in a piece.
+    /// Decrypts and decodes a chunk.
     ///
     /// # Errors
-    /// When it was sealed with another key, or cannot be read.
+    /// Fails if the chunk was encrypted with another key or is malformed.
     pub fn open(&self, mut piece: pb::ValuePiece) -> Result<Delivery<NodeValue>, FieldError> {
         for value in piece.put.iter_mut().filter(|value| !value.nonce.is_empty()) {
-            self.unseal(value).map_err(|_| FieldError::new("put.data", "is sealed with another key"))?;
+            self.unseal(value).map_err(|_| FieldError::new("put.data", "is encrypted with a different key"))?;
         }
         piece.try_into()
     }

@@ -1,16 +1,18 @@
-//! How much the streams of a connection may hold. Each has a window of its own, and their connection room for all of them: a stream that nobody reads
-//! holds up no other.
+//! HTTP/2 flow control settings.
+//!
+//! Each stream has its own window, and the connection window is large enough for all of them. A
+//! stream that is not being read therefore cannot block the others.
 
 use tonic::transport::Endpoint;
 
-/// Bytes of a stream that wait for its reader.
+/// The window of one stream.
 const STREAM: u32 = 1 << 20;
-/// The most that there is.
+/// The window of a connection, which is the largest that HTTP/2 allows.
 const CONNECTION: u32 = (1 << 31) - 1;
-/// Bytes of a frame that is taken: a few large ones cost less than many small ones.
+/// The maximum frame size. A few large frames are cheaper than many small ones.
 pub(crate) const FRAME: u32 = 256 << 10;
 
-/// A client's end with these limits.
+/// Applies these settings to a client endpoint.
 #[must_use]
 pub fn wide(endpoint: Endpoint) -> Endpoint {
     endpoint.initial_stream_window_size(STREAM).initial_connection_window_size(CONNECTION).max_frame_size(FRAME)

@@ -1,8 +1,9 @@
-//! The guard: the layer around every server that decides, by the table in `callers`, whether a request may pass, and tells handlers who
-//! calls.
+//! The authorization layer around every gRPC server. It checks each request against the table in
+//! `callers`, and passes the caller's identity to the handler.
 //!
-//! What a node may do is the lesser of what its certificate says and what the cluster's state says now (failures D12, H11). A call that
-//! lasts is judged again and again; who may no longer is cut off. Who shows no certificate gets small requests and little time.
+//! A node has the lesser of the role in its certificate and its current role in the cluster's
+//! state. Long-running calls are rechecked periodically, and are terminated if the caller loses
+//! access. Requests from unauthenticated clients are limited in size and duration.
 
 mod claim;
 mod lasting;
@@ -26,45 +27,50 @@ use crate::identity::Identity;
 use claim::Claim;
 use lasting::Watch;
 
-/// Largest request of a caller without a certificate, in bytes: a request for one has some thousand.
+/// The maximum size of a request from an unauthenticated client. A certificate request takes a few
+/// thousand bytes.
 pub const STRANGERS_BYTES: usize = 32 << 10;
-/// How long such a call may take in all. The longest is a probe of the network.
+/// The timeout of an unauthenticated request. The slowest such request is a network probe.
 const STRANGERS_PATIENCE: Duration = Duration::from_secs(15);
-/// Such calls at the same time, for each address and in all.
+/// The maximum number of concurrent unauthenticated requests, per address and in total.
 const STRANGERS_CALLS: (usize, usize) = (64, 1_024);
 
-/// What the cluster's state says of a node.
+/// The status of a calling node according to the cluster's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
-    /// It is a node, in this role.
+    /// The node is a member with this role.
     Member(Role),
-    /// The node's certificate is newer than the state that this manager knows, which has the node in this role, or not yet.
+    /// The node's certificate is newer than this manager's state. The state has the node in this
+    /// role, or does not have it yet.
     Ahead(Option<Role>),
-    /// The node's certificate has ended, and the node has used a newer one.
+    /// The node's certificate has expired, and the node has already used a newer one.
     Outlived,
-    /// It was removed.
+    /// The node was removed from the cluster.
     Removed,
 }
 
-/// What the cluster's state says of callers. Asked for every request, and once a second while a call lasts.
+/// Looks up callers in the cluster's state. It is called for every request, and once per second
+/// during a long-running call.
 pub trait Register: Send + Sync {
-    /// Of a node that shows its certificate; without one, another manager speaks for the node.
+    /// Returns the status of a node. `shown` is its certificate, or `None` if another manager
+    /// forwarded the request.
     fn node(&self, node: NodeId, shown: Option<&Identity>) -> Standing;
 
-    /// Which access token it is, and how far that reaches now; none when there is none, or none any more.
+    /// Returns the id and current access level of a token, or `None` if the token is unknown or no
+    /// longer valid.
     fn token(&self, shown: Shown) -> Option<(NamedId, Access)>;
 }
 
-/// How an access token is named.
+/// Identifies an access token.
 #[derive(Clone, Copy)]
 pub enum Shown {
-    /// Its holder says its secret.
+    /// The secret that the token's holder presented.
     Secret(u128),
-    /// Another manager speaks for its holder.
+    /// The token's id, in a request that another manager forwarded.
     Id(NamedId),
 }
 
-/// Where nobody has an access token.
+/// A function serves as a lookup that accepts no access tokens.
 impl<F: Fn(NodeId, Option<&Identity>) -> Standing + Send + Sync> Register for F {
     fn node(&self, node: NodeId, shown: Option<&Identity>) -> Standing {
         self(node, shown)
@@ -75,10 +81,10 @@ impl<F: Fn(NodeId, Option<&Identity>) -> Standing + Send + Sync> Register for F 
     }
 }
 
-/// The register, shared.
+/// A shared [`IdentityLookup`].
 pub type Admit = Arc<dyn Register>;
 
-/// Puts a [`Guard`] around a service.
+/// A layer that wraps a service in an [`AuthzService`].
 #[derive(Clone)]
 pub struct GuardLayer {
     admit: Admit,
@@ -86,7 +92,7 @@ pub struct GuardLayer {
 }
 
 impl GuardLayer {
-    /// A guard that asks `admit` for the standing of nodes.
+    /// Creates a layer that looks up callers with `admit`.
     #[must_use]
     pub fn new(admit: Admit) -> Self {
         let (each, all) = STRANGERS_CALLS;
@@ -102,7 +108,7 @@ impl<S> Layer<S> for GuardLayer {
     }
 }
 
-/// Lets a request through or answers it with a refusal.
+/// A service that rejects unauthorized requests and passes on the others.
 #[derive(Clone)]
 pub struct Guard<S> {
     inner: S,
@@ -141,7 +147,7 @@ where
                 let call = self.inner.call(request.map(|body| Body::new(Limited::new(body, STRANGERS_BYTES).map_err(too_large))));
                 Box::pin(in_time(call, guest))
             }
-            // The unix socket: who may open it may do everything for as long as it is open.
+            // A caller on the Unix socket has full access as long as the connection is open.
             Caller { node: None, token: None, .. } => {
                 let call = self.inner.call(request.map(Body::new));
                 Box::pin(async move { Ok(call.await?.map(Body::new)) })
@@ -154,17 +160,19 @@ where
     }
 }
 
-/// Says so wherever the request is read.
+/// Converts a body size error to a gRPC status, so that it is reported correctly wherever the body
+/// is read.
 fn too_large(error: BoxError) -> BoxError {
     if !error.is::<LengthLimitError>() {
         return error;
     }
-    let mut status = Status::resource_exhausted(format!("a request without a certificate has at most {STRANGERS_BYTES} bytes"));
+    let mut status = Status::resource_exhausted(format!("an unauthenticated request is limited to {STRANGERS_BYTES} bytes"));
     status.set_source(Arc::from(error));
     status.into()
 }
 
-/// A stranger's call, as long as it may take. None of them answers with a stream.
+/// Runs an unauthenticated call until it finishes, times out or is evicted. None of these calls has
+/// a streaming response.
 async fn in_time<R, E>(call: impl Future<Output = Result<Response<R>, E>>, guest: Option<Guest>) -> Result<Response<Body>, E>
 where
     R: http_body::Body<Data = bytes::Bytes, Error: Into<BoxError>> + Send + 'static,
@@ -178,8 +186,8 @@ where
     let refusal = tokio::select! {
         biased;
         answer = call => return Ok(answer?.map(Body::new)),
-        () = crowded => Status::resource_exhausted("too many requests without a certificate come from this address"),
-        () = tokio::time::sleep(STRANGERS_PATIENCE) => Status::deadline_exceeded(format!("it took over {} s", STRANGERS_PATIENCE.as_secs())),
+        () = crowded => Status::resource_exhausted("too many unauthenticated requests from this address"),
+        () = tokio::time::sleep(STRANGERS_PATIENCE) => Status::deadline_exceeded(format!("the request timed out after {} s", STRANGERS_PATIENCE.as_secs())),
     };
     Ok(refusal.into_http())
 }

@@ -1,8 +1,9 @@
-//! Who a node is: what its certificate says, and the certificate, key and root that prove it.
+//! Node identities, and the certificate, key and root that prove them.
 //!
-//! Subjects are set by the cluster's CA alone, whatever a request asks for: common name = node id, organisational unit = role, organisation
-//! = cluster id.
-//! The serial number begins with the state that the certificate was made from, so that it can be told from a newer one without a clock.
+//! The cluster's CA sets the subject and ignores the subject of the signing request. The common
+//! name is the node id, the organizational unit is the role, and the organization is the cluster
+//! id. The serial number starts with the state version from which the certificate was issued, so
+//! certificates can be ordered without a clock.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -14,42 +15,44 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::callers::CallerKind;
 
-/// The DNS name in every manager's certificate, and in no worker's: who asks a manager insists on it.
+/// The DNS name that only manager certificates contain. Clients require it when they connect to a
+/// manager.
 pub const MANAGER_NAME: &str = "manager.cluster";
-/// Organisational unit of a manager's certificate.
+/// The organizational unit of a manager certificate.
 pub const MANAGER_UNIT: &str = "cluster-manager";
-/// Organisational unit of a worker's certificate.
+/// The organizational unit of a worker certificate.
 pub const WORKER_UNIT: &str = "cluster-worker";
 
-/// What a certificate says of its holder.
+/// The identity stated in a node certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     /// The node.
     pub node: NodeId,
-    /// Its cluster.
+    /// The node's cluster.
     pub cluster: ClusterId,
-    /// Its role.
+    /// The node's role.
     pub role: Role,
-    /// The state that the certificate was made from.
+    /// The state version from which the certificate was issued.
     pub edition: Edition,
     /// Not valid before, in seconds since the epoch.
     pub not_before: i64,
     /// Not valid after, in seconds since the epoch.
     pub not_after: i64,
-    /// It was shown after its end: then it is good for its renewal alone. Set by who accepts the connection.
+    /// Whether the certificate had expired when it was presented, in which case it can only be
+    /// renewed. Set when the connection is accepted.
     pub ended: bool,
 }
 
-/// Why a certificate or key cannot be used.
+/// The error for an unusable certificate or key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the node's credentials cannot be used: {0}")]
+#[error("invalid node credentials: {0}")]
 pub struct InvalidCredentials(pub String);
 
 impl Identity {
-    /// Reads a certificate in DER form.
+    /// Parses a certificate in DER form.
     ///
     /// # Errors
-    /// When it is no certificate, or its subject is not one of a cluster's CA.
+    /// Fails if the data is not an X.509 certificate, or its subject is not that of a cluster node.
     pub fn from_certificate(der: &[u8]) -> Result<Self, InvalidCredentials> {
         let invalid = |what: &str| InvalidCredentials(what.to_owned());
         let (_, certificate) = X509Certificate::from_der(der).map_err(|_| invalid("the certificate is not X.509"))?;
@@ -59,12 +62,12 @@ impl Identity {
         let role = match single(subject.iter_organizational_unit()) {
             Some(MANAGER_UNIT) => Role::Manager,
             Some(WORKER_UNIT) => Role::Worker,
-            _ => return Err(invalid("the certificate names no role")),
+            _ => return Err(invalid("the certificate has no valid role")),
         };
         let validity = certificate.validity();
         Ok(Self {
-            node: node.ok_or_else(|| invalid("the certificate names no node"))?,
-            cluster: cluster.ok_or_else(|| invalid("the certificate names no cluster"))?,
+            node: node.ok_or_else(|| invalid("the certificate has no valid node id"))?,
+            cluster: cluster.ok_or_else(|| invalid("the certificate has no valid cluster id"))?,
             role,
             edition: edition(certificate.raw_serial()),
             not_before: validity.not_before.timestamp(),
@@ -73,29 +76,31 @@ impl Identity {
         })
     }
 
-    /// When it ends.
+    /// Returns the expiry time.
     #[must_use]
     pub fn end(&self) -> Timestamp {
         Timestamp(u64::try_from(self.not_after).unwrap_or_default().saturating_mul(1000))
     }
 
-    /// Whether it has ended and is not the node's last one: the newest that the node has used ends at `newest`. Then it may be a copy, and is
-    /// good for nothing.
+    /// Returns whether the certificate has expired and the node has used a newer one. `newest` is
+    /// the expiry time of the newest certificate that the node has used. A superseded certificate
+    /// may be a copy, so it grants nothing.
     #[must_use]
     pub fn is_outlived(&self, newest: Timestamp) -> bool {
         self.ended && self.end() < newest
     }
 
-    /// What it makes of its holder, whose role is this one now.
+    /// Returns the holder's caller kind, given its current role in the state.
     pub(crate) fn kind(&self, role: Role) -> CallerKind {
         if self.ended { CallerKind::Expired } else { role.min(self.role).into() }
     }
 }
 
-/// Bytes of a serial number: as many as X.509 allows.
+/// The length of a serial number, which is the maximum that X.509 allows.
 const SERIAL_BYTES: usize = 20;
 
-/// The serial number of a certificate that is made from a state; `chance` tells it from others of that state.
+/// Builds the serial number of a certificate from a state version. The random number `chance`
+/// distinguishes certificates that have the same state version.
 #[must_use]
 pub fn serial(edition: Edition, chance: u32) -> [u8; SERIAL_BYTES] {
     let mut serial = [0; SERIAL_BYTES];
@@ -105,7 +110,7 @@ pub fn serial(edition: Edition, chance: u32) -> [u8; SERIAL_BYTES] {
     serial
 }
 
-/// The state that a serial number names. X.509 leaves zeros at its beginning out.
+/// Extracts the state version from a serial number, whose leading zeros X.509 omits.
 fn edition(serial: &[u8]) -> Edition {
     let number = |bytes: &[u8]| bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte));
     let (made_from, _) = serial.split_at(serial.len().saturating_sub(4));
@@ -113,35 +118,36 @@ fn edition(serial: &[u8]) -> Edition {
     Edition { incarnation: number(incarnation), index: Version(number(index)) }
 }
 
-/// The only attribute of a kind; none when there are several, so that nobody can hide a second name behind the first.
+/// Returns the only value of an attribute. Returns `None` if there are several, so that a second
+/// name cannot be hidden behind the first.
 fn single<'a>(mut attributes: impl Iterator<Item = &'a x509_parser::x509::AttributeTypeAndValue<'a>>) -> Option<&'a str> {
     let first = attributes.next()?;
     if attributes.next().is_some() { None } else { first.as_str().ok() }
 }
 
-/// SHA-256 of a certificate in DER form: how a join token names its cluster.
+/// Returns the SHA-256 hash of a DER certificate. Join tokens identify their cluster by this hash.
 #[must_use]
 pub fn digest(der: &[u8]) -> [u8; 32] {
     Sha256::digest(der).into()
 }
 
-/// The DER form of the first certificate in a PEM text.
+/// Returns the DER form of the first certificate in a PEM text.
 ///
 /// # Errors
-/// When there is none.
+/// Fails if the text contains no certificate.
 pub fn certificate_der(pem: &str) -> Result<CertificateDer<'static>, InvalidCredentials> {
     CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|error| InvalidCredentials(format!("no certificate in the PEM text: {error}")))
 }
 
-/// A node's certificate, key and root. Clones share them, and [`Credentials::replace`] changes them for all: a renewed certificate serves
-/// the next connection without a restart.
+/// A node's certificate, key and root certificate. Clones share them, and [`Credentials::replace`]
+/// updates all clones, so new connections use a renewed certificate without a restart.
 #[derive(Clone)]
 pub struct Credentials {
     current: Arc<RwLock<Arc<Material>>>,
     managers: Arc<RwLock<KnownManagers>>,
 }
 
-/// What is replaced as one.
+/// The parts of the credentials that are replaced atomically.
 pub(crate) struct Material {
     pub(crate) identity: Identity,
     pub(crate) certified: Arc<rustls::sign::CertifiedKey>,
@@ -149,27 +155,28 @@ pub(crate) struct Material {
 }
 
 impl Credentials {
-    /// Credentials from PEM texts. `certificate` may be followed by the root; the key is PKCS #8.
+    /// Parses credentials from PEM. `certificate` may be followed by the root, and the key is PKCS
+    /// #8.
     ///
     /// # Errors
-    /// When a text is not what it should be, or key and certificate do not belong together.
+    /// Fails if an input is malformed or the key does not match the certificate.
     pub fn from_pem(certificate: &str, key: &str, root: &str) -> Result<Self, InvalidCredentials> {
         let material = Arc::new(Material::from_pem(certificate, key, root)?);
         Ok(Self { current: Arc::new(RwLock::new(material)), managers: Arc::default() })
     }
 
-    /// Puts others in their place, for all clones.
+    /// Replaces the credentials in all clones.
     ///
     /// # Errors
-    /// As [`Credentials::from_pem`]; the old ones stay then.
+    /// Fails like [`Credentials::from_pem`], and keeps the old credentials.
     pub fn replace(&self, certificate: &str, key: &str, root: &str) -> Result<(), InvalidCredentials> {
         let material = Arc::new(Material::from_pem(certificate, key, root)?);
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = material;
         Ok(())
     }
 
-    /// Tells who the managers are: from now on, for all clones, nobody else is taken for one. An older list changes nothing, nor does an
-    /// empty one: it is of managers that do not tell.
+    /// Updates the list of trusted managers in all clones. An older list is ignored. So is an empty
+    /// list, which comes from managers that do not send one.
     pub fn know(&self, managers: &KnownManagers) {
         let mut known = self.managers.write().unwrap_or_else(PoisonError::into_inner);
         if managers.edition >= known.edition && !managers.nodes.is_empty() {
@@ -177,18 +184,19 @@ impl Credentials {
         }
     }
 
-    /// Whether the holder of a manager's certificate is a manager still, as far as is known here.
+    /// Returns whether the holder of a manager certificate is still a manager, according to the
+    /// latest list.
     pub(crate) fn knows(&self, manager: &Identity) -> bool {
         self.managers.read().unwrap_or_else(PoisonError::into_inner).has(manager.node, manager.edition)
     }
 
-    /// Who they say the node is.
+    /// Returns the identity in the certificate.
     #[must_use]
     pub fn identity(&self) -> Identity {
         self.material().identity.clone()
     }
 
-    /// SHA-256 of the root certificate.
+    /// Returns the SHA-256 hash of the root certificate.
     #[must_use]
     pub fn root_digest(&self) -> [u8; 32] {
         digest(&self.material().root)
@@ -199,7 +207,7 @@ impl Credentials {
     }
 }
 
-/// Says whose they are, never the key.
+/// Shows only the node id, and never the key.
 impl std::fmt::Debug for Credentials {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Credentials({})", self.identity().node)
@@ -212,11 +220,11 @@ impl Material {
         let root = certificate_der(root)?;
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| InvalidCredentials("the key is not PEM".to_owned()))?;
         let key = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key)
-            .map_err(|_| InvalidCredentials("the key is of no supported type".to_owned()))?;
+            .map_err(|_| InvalidCredentials("the key type is not supported".to_owned()))?;
         let identity = Identity::from_certificate(&leaf)?;
-        // The root travels with the leaf so that a joining node can check it against its token.
+        // Send the root with the leaf, so that a joining node can check it against its token.
         let certified = rustls::sign::CertifiedKey::new(vec![leaf, root.clone()], key);
-        certified.keys_match().map_err(|_| InvalidCredentials("the key is not the certificate's".to_owned()))?;
+        certified.keys_match().map_err(|_| InvalidCredentials("the key does not match the certificate".to_owned()))?;
         Ok(Self { identity, certified: Arc::new(certified), root })
     }
 }

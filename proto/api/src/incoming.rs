@@ -1,7 +1,9 @@
-//! Connections that come in: TLS handshakes on a manager's port, and the unix socket of a daemon. Each request then carries a [`Peer`].
+//! Accepts connections on a manager's TLS port and on the daemon's Unix socket, and attaches a
+//! [`Peer`] to each request.
 //!
-//! Whoever has not shown a certificate gets little: a deadline for the handshake, a minute for the connection, a few connections for each
-//! address (`crowd`). So a silent or greedy client delays nobody (failures H12 to H15).
+//! For clients without a certificate, the handshake has a deadline, the connection lasts at most a
+//! minute, and each address gets only a few connections (`connection_limit`). An idle or abusive
+//! client therefore cannot delay other clients.
 
 use std::io;
 use std::net::SocketAddr;
@@ -27,36 +29,41 @@ use crate::flow::FRAME;
 use crate::identity::Identity;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Handshakes at the same time, for each address and in all. Behind one address there may be a thousand agents that come back at once.
+/// The maximum number of concurrent handshakes, per address and in total. A thousand agents behind
+/// one address may reconnect at the same time.
 const HANDSHAKES: (usize, usize) = (1_024, 8_192);
-/// Connections without a certificate after their handshake, for each address and in all. A node that joins has one.
+/// The maximum number of established connections without a certificate, per address and in total. A
+/// joining node uses one.
 const STRANGERS: (usize, usize) = (64, 512);
-/// How long such a connection may last. A join takes some seconds.
+/// The maximum lifetime of such a connection. Joining takes a few seconds.
 const STRANGERS_LIFE: Duration = Duration::from_secs(60);
-/// Connections that wait for the server.
+/// The number of established connections that may wait for the server.
 const READY: usize = 1_024;
-/// Requests at the same time on one connection. The managers pass theirs on to the leader over one.
+/// The maximum number of concurrent requests on one connection. Each manager forwards all of its
+/// requests to the leader over a single connection.
 const STREAMS: u32 = 4_096;
-/// Pings on a connection that is silent, so that a half-open one is found (failures C6).
+/// The interval and timeout of the pings that detect half-open connections.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
-/// The other end of a connection, found in each request's extensions.
+/// The remote end of a connection. It is stored in each request's extensions.
 #[derive(Debug, Clone)]
 pub enum Peer {
-    /// Over TLS; without an identity when it showed no certificate.
+    /// A TLS connection.
     Network {
-        /// What its certificate says.
+        /// The identity in the client's certificate, if it presented one.
         identity: Option<Identity>,
-        /// Its address.
+        /// The client's address.
         address: SocketAddr,
-        /// Whether it may stay without a certificate.
+        /// The last use of a valid access token, which keeps a connection without a certificate
+        /// open.
         welcome: Welcome,
     },
-    /// Over the unix socket, whose file mode decided that it may.
+    /// A connection on the Unix socket, to which the socket's file mode controls access.
     Socket,
 }
 
-/// When the other end of a connection last had an access token that was good. Said by the guard with each request, and while a call lasts.
+/// The last time that a connection presented a valid access token. The authorization layer updates
+/// it on each request and during long-running calls.
 #[derive(Debug, Clone, Default)]
 pub struct Welcome(Arc<Mutex<Option<Instant>>>);
 
@@ -65,7 +72,7 @@ impl Welcome {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
-    /// Until when it may stay for that.
+    /// Returns the time until which the token keeps the connection open.
     fn end(&self) -> Option<Instant> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).map(|last| last + STRANGERS_LIFE)
     }
@@ -75,26 +82,26 @@ impl Welcome {
 pub struct TlsConnection {
     stream: TlsStream<TcpStream>,
     peer: Peer,
-    /// When the other end has shown no certificate.
+    /// The limits that apply if the client presented no certificate.
     stranger: Option<Stranger>,
 }
 
-/// The time of a connection without a certificate.
+/// The limits on a connection without a certificate.
 struct Stranger {
-    /// His place among the strangers; none once he was welcome.
+    /// The connection's slot in the limiter. It is released once the client presents a valid token.
     guest: Option<Guest>,
     end: Pin<Box<Sleep>>,
     welcome: Welcome,
 }
 
-/// A server for these connections, with the limits that all of them have.
+/// Returns a server builder with the limits that all servers share.
 #[must_use]
 pub fn server() -> Server {
     let server = Server::builder().max_concurrent_streams(STREAMS).max_frame_size(FRAME);
     server.http2_keepalive_interval(Some(KEEPALIVE)).http2_keepalive_timeout(Some(KEEPALIVE))
 }
 
-/// A connection of the unix socket.
+/// A connection on the Unix socket.
 pub struct SocketConnection(pub UnixStream);
 
 impl Connected for TlsConnection {
@@ -113,7 +120,8 @@ impl Connected for SocketConnection {
     }
 }
 
-/// The connections of a port, after their handshakes. Ends when it is dropped.
+/// Accepts connections on `listener` and yields them after their TLS handshake. Dropping the stream
+/// stops accepting.
 #[must_use]
 pub fn tls(listener: TcpListener, config: Arc<ServerConfig>) -> ReceiverStream<io::Result<TlsConnection>> {
     let (ready, incoming) = mpsc::channel(READY);
@@ -127,7 +135,8 @@ pub fn tls(listener: TcpListener, config: Arc<ServerConfig>) -> ReceiverStream<i
                 accepted = listener.accept() => accepted,
             };
             let Ok((stream, address)) = accepted else {
-                // Out of file descriptors, most likely: the loop must survive it (RUSTSEC-2024-0376).
+                // The process is probably out of file descriptors. The loop must survive that
+                // (RUSTSEC-2024-0376).
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             };
@@ -136,11 +145,11 @@ pub fn tls(listener: TcpListener, config: Arc<ServerConfig>) -> ReceiverStream<i
             tokio::spawn(async move {
                 let shaken = tokio::select! {
                     shaken = handshake(acceptor, stream, address, &strangers) => shaken,
-                    () = guest.sent_away() => Err(io::Error::other("its address has too many handshakes under way")),
+                    () = guest.sent_away() => Err(io::Error::other("too many concurrent handshakes from this address")),
                 };
                 match shaken {
                     Ok(connection) => drop(ready.send(Ok(connection)).await),
-                    Err(error) => tracing::debug!(%address, %error, "a TLS handshake failed"),
+                    Err(error) => tracing::debug!(%address, %error, "TLS handshake failed"),
                 }
             });
         }
@@ -165,7 +174,8 @@ async fn handshake(acceptor: TlsAcceptor, stream: TcpStream, address: SocketAddr
 }
 
 impl Stranger {
-    /// Whether the connection is over. Wakes the task when it will be.
+    /// Returns whether the connection has timed out or been evicted. Otherwise, registers the task
+    /// to be woken when that happens.
     fn is_over(&mut self, cx: &mut Context<'_>) -> bool {
         if let Some(end) = self.welcome.end() {
             self.guest = None;
@@ -182,7 +192,7 @@ impl AsyncRead for TlsConnection {
         if self.stranger.as_mut().is_some_and(|stranger| stranger.is_over(cx)) {
             return Poll::Ready(Err(io::Error::new(
                 io::ErrorKind::ConnectionAborted,
-                "a connection without a certificate ends after a while",
+                "the unauthenticated connection timed out or was evicted",
             )));
         }
         Pin::new(&mut self.stream).poll_read(cx, buf)

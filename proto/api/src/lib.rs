@@ -1,7 +1,8 @@
-//! The wire contract: generated stubs, conversions between wire and domain types, who may call what, and mutual TLS.
+//! The gRPC API: generated stubs, conversions between protobuf and domain types, authorization and
+//! mutual TLS.
 //!
-//! It knows nothing of what a message does. Conversions live in `convert`, one file per object; domain errors meet gRPC statuses in
-//! `status` alone.
+//! This crate does not implement any RPC. Conversions are in `convert`, with one file per object.
+//! Domain errors are mapped to gRPC statuses only in `status`.
 
 /// The generated messages, clients and servers.
 #[allow(missing_docs, clippy::all, clippy::pedantic, unreachable_pub)]
@@ -31,7 +32,7 @@ pub use identity::{Credentials, Identity};
 pub use incoming::Peer;
 pub use status::{ApiError, Kind};
 
-/// The port of managers.
+/// The default gRPC port of managers.
 pub const DEFAULT_PORT: u16 = 4740;
-/// The unix socket of a daemon.
+/// The default path of the daemon's Unix socket.
 pub const DEFAULT_SOCKET: &str = "/run/cluster/api.sock";

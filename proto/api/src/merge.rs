@@ -1,7 +1,9 @@
-//! Several logs as one, in the order of their times. Both ends of the way use it: an agent for its containers, a manager for its nodes.
+//! Merges several log streams in timestamp order. Agents use it to merge containers, and managers
+//! to merge nodes.
 //!
-//! Each log has its lines in their order, so the earliest of their next lines is the next of all. A log that has nothing ready is waited for,
-//! but not for long: a container that is quiet holds nobody back. Nothing is kept but one line of each.
+//! Each stream is already ordered, so the earliest of the streams' next lines comes next. The merge
+//! waits briefly for a stream that has no line ready, but a quiet container does not block the
+//! others. At most one line per stream is buffered.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -10,13 +12,15 @@ use std::time::Duration;
 use futures::{Stream, StreamExt as _};
 use tokio::time::{Instant, Sleep};
 
-/// Something that was written at a moment, in nanoseconds since the epoch.
+/// An item that has a timestamp.
 pub trait Timed {
-    /// That moment; 0 for what belongs to none, which comes first.
+    /// Returns the timestamp in nanoseconds since the epoch. An item without one returns 0 and
+    /// sorts first.
     fn at_ns(&self) -> u64;
 }
 
-/// The logs that are merged. Ends when all of them have; more may be added until then, and afterwards.
+/// A stream that merges log streams. It ends when all of them have ended. More streams can be added
+/// at any time, even after that.
 pub struct Merge<S: Stream> {
     logs: Vec<Log<S>>,
     hold: Duration,
@@ -26,31 +30,31 @@ pub struct Merge<S: Stream> {
 struct Log<S: Stream> {
     lines: S,
     next: Option<S::Item>,
-    /// Since when it has nothing ready.
+    /// The time since which the stream has had no line ready.
     silent: Option<Instant>,
 }
 
-/// How a log stands.
+/// The state of one log stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Next {
-    /// Its next line is of this moment.
+    /// The stream's next line has this timestamp.
     Line(u64),
-    /// It has had nothing ready for so long.
+    /// The stream has had no line ready for this long.
     Silent(Duration),
 }
 
-/// What to do next.
+/// The next action of the merge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Choice {
-    /// The next line of this log comes next.
+    /// Emit the next line of the stream with this index.
     Take(usize),
-    /// An earlier line may come within this time.
+    /// Wait this long, because an earlier line may still arrive.
     Wait(Duration),
-    /// There is nothing to take.
+    /// No stream has a line ready.
     Rest,
 }
 
-/// The log whose line comes next, as soon as no other can have an earlier one.
+/// Chooses the stream with the earliest line, once no idle stream is worth waiting for.
 fn choose(logs: impl Iterator<Item = Next>, hold: Duration) -> Choice {
     let (mut first, mut patience) = (None, Duration::ZERO);
     for (place, next) in logs.enumerate() {
@@ -68,25 +72,25 @@ fn choose(logs: impl Iterator<Item = Next>, hold: Duration) -> Choice {
 }
 
 impl<S: Stream> Merge<S> {
-    /// No log yet. One that has nothing ready is waited for as long as `hold`.
+    /// Creates an empty merger that waits up to `hold` for a stream with no line ready.
     #[must_use]
     pub fn new(hold: Duration) -> Self {
         Self { logs: Vec::new(), hold, timer: Box::pin(tokio::time::sleep(Duration::ZERO)) }
     }
 
-    /// One more log.
+    /// Adds a log stream.
     pub fn push(&mut self, lines: S) {
         self.logs.push(Log { lines, next: None, silent: None });
     }
 
-    /// Whether all logs have ended.
+    /// Returns whether all streams have ended.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.logs.is_empty()
     }
 }
 
-// What is pinned is in a box of its own, and the logs may move.
+// The timer is pinned in its own box, and the streams are never pinned.
 impl<S: Stream> Unpin for Merge<S> {}
 
 impl<S: Stream + Unpin> Stream for Merge<S>
@@ -121,7 +125,7 @@ impl<S: Stream + Unpin> Log<S>
 where
     S::Item: Timed,
 {
-    /// Looks whether there is a next line, unless it is known. Whether the log goes on.
+    /// Polls for the next line unless one is buffered. Returns `false` if the stream has ended.
     fn look(&mut self, cx: &mut Context<'_>, now: Instant) -> bool {
         if self.next.is_some() {
             return true;

@@ -1,4 +1,5 @@
-//! Cuts deliveries into messages that stay below the size limit (failures F4). Who hears them gathers them with [`Delivery::gather`].
+//! Splits updates into messages that stay below the size limit. The receiver reassembles them with
+//! [`Delivery::gather`].
 
 mod network;
 
@@ -10,14 +11,15 @@ use prost::Message;
 use crate::pb;
 pub use network::Wording;
 
-/// Leaves room for the stamp and the frame, and for one spec of the largest size beside others.
+/// The size at which a chunk is split. It leaves space for the session stamp and framing, and fits
+/// a spec of the maximum size along with others.
 const PIECE_BYTES: usize = MESSAGE_BYTES * 3 / 4;
-/// Bytes of a secret or config in one item.
+/// The maximum amount of a secret's or config's content in one item.
 const VALUE_BYTES: usize = PIECE_BYTES / 2;
-/// What a message costs beside its own bytes.
+/// The encoding overhead of one item.
 const OVERHEAD: usize = 8;
 
-/// The messages of a delivery of assignments.
+/// Splits an update of assignments into messages.
 #[must_use]
 pub fn assignments(delivery: &Delivery<TaskAssignment>) -> Vec<pb::Assignments> {
     let remove = delivery.remove.iter().map(ToString::to_string);
@@ -26,7 +28,8 @@ pub fn assignments(delivery: &Delivery<TaskAssignment>) -> Vec<pb::Assignments> 
     cut(delivery.full, remove, put).into_iter().map(message).collect()
 }
 
-/// The messages of a delivery of secrets and configs. The receiver joins the parts of a large one.
+/// Splits an update of secrets and configs into messages. The receiver joins the parts of large
+/// contents.
 #[must_use]
 pub fn values(delivery: &Delivery<NodeValue>) -> Vec<pb::ValuePiece> {
     let parts = |value: &NodeValue| -> Vec<pb::NodeValue> {
@@ -39,7 +42,7 @@ pub fn values(delivery: &Delivery<NodeValue>) -> Vec<pb::ValuePiece> {
     cut(delivery.full, delivery.remove.iter().map(Into::into), put).into_iter().map(message).collect()
 }
 
-/// The messages of a delivery of images that are fetched ahead.
+/// Splits an update of image prefetches into messages.
 #[must_use]
 pub fn ahead(delivery: &Delivery<ImageAhead>) -> Vec<pb::AheadPiece> {
     let message = |Piece { full, more, put, remove }| pb::AheadPiece { full, more, put, remove };
@@ -47,14 +50,15 @@ pub fn ahead(delivery: &Delivery<ImageAhead>) -> Vec<pb::AheadPiece> {
     cut(delivery.full, delivery.remove.iter().map(ToString::to_string), put).into_iter().map(message).collect()
 }
 
-/// As much of what a router has counted as one message takes, the busiest routes first: some 8,000.
+/// Returns the statistics of as many routes as fit in one message (about 8,000), busiest first.
 #[must_use]
 pub fn traffic(mut all: Vec<RouteTraffic>) -> Vec<pb::RouteTraffic> {
     all.sort_by_key(|traffic| std::cmp::Reverse(traffic.answers.count()));
     cut::<_, ()>(false, std::iter::empty(), all.into_iter().map(Into::into)).into_iter().next().map(|first| first.put).unwrap_or_default()
 }
 
-/// What each message of a delivery has: `full` is on the first of a whole set, `more` on all but the last.
+/// One chunk of an update. `full` is set on the first chunk of a full set, and `more` on all but
+/// the last chunk.
 #[derive(Default)]
 struct Piece<P, R> {
     full: bool,
@@ -63,7 +67,7 @@ struct Piece<P, R> {
     remove: Vec<R>,
 }
 
-/// The pieces of a delivery; none of an empty one, unless it is a whole set.
+/// Splits an update into chunks. An empty update produces none, unless it is a full set.
 fn cut<P, R>(full: bool, remove: impl Iterator<Item = R>, put: impl Iterator<Item = P>) -> Vec<Piece<P, R>>
 where
     P: Message + Default,
@@ -78,7 +82,7 @@ where
     cut.done
 }
 
-/// The pieces that are full, and the one that is being filled.
+/// The finished chunks and the chunk that is being filled.
 struct Cut<P, R> {
     done: Vec<Piece<P, R>>,
     piece: Piece<P, R>,
@@ -86,7 +90,8 @@ struct Cut<P, R> {
 }
 
 impl<P: Default, R: Default> Cut<P, R> {
-    /// The piece that `next` more bytes go into: another one when they are too many for this one.
+    /// Returns the chunk for an item of `next` bytes, and starts a new chunk if the item does not
+    /// fit.
     fn place(&mut self, next: usize) -> &mut Piece<P, R> {
         if self.bytes > 0 && self.bytes + next > PIECE_BYTES {
             self.done.push(Piece { more: true, ..std::mem::take(&mut self.piece) });

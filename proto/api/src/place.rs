@@ -1,25 +1,28 @@
-//! Who answers a call that comes to a manager: a table made by the build from `option (place)` in the `.proto` files. Forwarding applies it.
+//! The table of which manager handles each RPC, used for forwarding.
+//!
+//! The build script generates it from `option (place)` in the `.proto` files.
 
-/// Who answers.
+/// The manager that handles an RPC.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {
-    /// The manager that is asked.
+    /// The manager that received the request.
     Here,
     /// The leader.
     Leader,
-    /// The leader, who may take its time.
+    /// The leader, in a call that may take a long time.
     LeaderAtLength,
-    /// The leader; without one the manager that is asked, from what it knows.
+    /// The leader. If there is none, the receiving manager responds from its own, possibly stale,
+    /// state.
     LeaderOrOld,
 }
 
-/// In the headers of an answer that no majority stands for: it may be old (failures A14).
+/// The response header that marks a possibly stale result, which no quorum has confirmed.
 pub const OLD: &str = "cluster-stale";
 
-/// The methods that not just anybody answers.
+/// The methods that are not handled by the receiving manager.
 const TABLE: &[(&str, Place)] = include!(concat!(env!("OUT_DIR"), "/places.rs"));
 
-/// Who answers the method at `path` (`/cluster.v1.Control/ListNodes`).
+/// Returns which manager handles the method at `path`, such as `/cluster.v1.Control/ListNodes`.
 #[must_use]
 pub fn place(path: &str) -> Place {
     TABLE.iter().find(|(known, _)| *known == path).map_or(Place::Here, |(_, place)| *place)

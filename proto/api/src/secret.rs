@@ -1,10 +1,11 @@
-//! Messages whose content is in no log: printing one says its name alone. The build leaves their own printing out.
+//! Redacted `Debug` implementations for messages that contain secrets. They print only the
+//! message's name, and the build script omits the derived implementations.
 
 use std::fmt;
 
 use crate::pb;
 
-macro_rules! hidden {
+macro_rules! redacted_debug {
     ($($message:ident),*) => {
         $(impl fmt::Debug for pb::$message {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -14,9 +15,9 @@ macro_rules! hidden {
     };
 }
 
-hidden!(InitResponse, UnlockRequest, UpdateClusterResponse, GetUnlockKeyResponse);
-hidden!(CreateValueRequest, WriteValueRequest, NodeValue, Hello, SetLoginRequest, FindLoginResponse);
-hidden!(ImportCertificateRequest, SetIssuerRequest);
+redacted_debug!(InitResponse, UnlockRequest, UpdateClusterResponse, GetUnlockKeyResponse);
+redacted_debug!(CreateValueRequest, WriteValueRequest, NodeValue, Hello, SetLoginRequest, FindLoginResponse);
+redacted_debug!(ImportCertificateRequest, SetIssuerRequest);
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,8 @@
-//! Where domain errors meet gRPC statuses: both ways, and nowhere else.
+//! The mapping between domain errors and gRPC statuses, in both directions.
 //!
-//! A status carries, beside gRPC's code and message, a stable code (`cluster-code`), what to do next (`cluster-hint-bin`) and the fields that
-//! are wrong (`cluster-field-bin`, once for each). All of it travels in HTTP/2 headers, so texts are cut to fit their limit.
+//! In addition to the gRPC code and message, a status carries a stable error code (`cluster-code`),
+//! a hint (`cluster-hint-bin`) and one `cluster-field-bin` entry per invalid field. All of these
+//! are sent in HTTP/2 headers, so the texts are truncated to fit the header size limit.
 
 mod rejection;
 #[cfg(test)]
@@ -12,223 +13,230 @@ use tonic::{Code, Status};
 
 use crate::FieldError;
 
-/// Longest message, in bytes. Percent-encoding may triple it; hyper takes 16 KiB of headers in all.
+/// The maximum length of an error message. Percent-encoding can triple it, and hyper accepts 16 KiB
+/// of headers in total.
 const MESSAGE_BYTES: usize = 1_536;
-/// Longest hint, in bytes.
+/// The maximum length of a hint.
 const HINT_BYTES: usize = 768;
-/// Most fields named, and the longest text for one, in bytes.
+/// The maximum number of field errors in a status. The next constant limits the length of each.
 const FIELDS: usize = 12;
 const FIELD_BYTES: usize = 256;
 
-/// In every error of the domain: its code.
+/// The header with the error code, which every domain error has.
 const CODE_KEY: &str = "cluster-code";
-/// In the refusal of a manager that does not lead: the leader's address.
+/// The header with the leader's address, in an error from a manager that is not the leader.
 const LEADER_KEY: &str = "cluster-leader";
 const HINT_KEY: &str = "cluster-hint-bin";
 const FIELD_KEY: &str = "cluster-field-bin";
 
-/// What version 0.1.0 says of a method that it does not know.
+/// The text with which version 0.1.0 rejects an unknown method.
 const UNKNOWN_TO_THE_FIRST: &str = "is not for a caller of kind";
 
-/// Stable codes: what `cluster` prints as `error[E0501]`. A code is never given another meaning.
+/// Stable error codes, which `cluster` prints as `error[E0501]`. The meaning of a code never
+/// changes.
 pub mod code {
-    /// The daemon is in no cluster.
+    /// The daemon is not part of a cluster.
     pub const NO_CLUSTER: &str = "E0102";
-    /// The daemon is in a cluster already.
+    /// The daemon is already part of a cluster.
     pub const IN_CLUSTER: &str = "E0103";
-    /// The join token is malformed, of another cluster, rotated away or expired.
+    /// The join token is malformed, belongs to another cluster, was rotated or has expired.
     pub const TOKEN: &str = "E0104";
-    /// The two clocks differ too much for certificates.
+    /// The clocks of two hosts differ too much for certificates to be valid.
     pub const CLOCK: &str = "E0105";
-    /// A manager's address does not answer.
+    /// A manager is unreachable at the given address.
     pub const MANAGER_UNREACHABLE: &str = "E0106";
-    /// The manager is locked: people must unlock it.
+    /// The manager is locked, and an operator must unlock it.
     pub const LOCKED: &str = "E0108";
-    /// Fields of a request or spec are wrong.
+    /// A request or spec has invalid fields.
     pub const INVALID: &str = "E0201";
     /// No object has that id or name.
     pub const NOT_FOUND: &str = "E0401";
     /// Several objects have that id prefix or name.
     pub const AMBIGUOUS: &str = "E0402";
-    /// The name is taken.
+    /// The name is already in use.
     pub const NAME_TAKEN: &str = "E0403";
-    /// Somebody else changed the object meanwhile.
+    /// The object was modified concurrently.
     pub const CHANGED: &str = "E0404";
-    /// The caller may not do that.
+    /// The caller does not have permission.
     pub const DENIED: &str = "E0410";
     /// The calling node was removed from the cluster.
     pub const REMOVED: &str = "E0411";
-    /// The object is not in a state that allows it.
+    /// The object's state does not allow the operation.
     pub const PRECONDITION: &str = "E0420";
-    /// There is no leader: too few managers answer.
+    /// There is no leader, because too few managers are reachable.
     pub const NO_LEADER: &str = "E0501";
-    /// The step would cost the managers their quorum.
+    /// The operation would cause a loss of quorum.
     pub const QUORUM: &str = "E0502";
-    /// Not reachable just now for another reason; a retry may help.
+    /// The service is temporarily unavailable for another reason. A retry may succeed.
     pub const UNAVAILABLE: &str = "E0503";
-    /// It took longer than the caller waits.
+    /// The operation timed out.
     pub const TIMEOUT: &str = "E0504";
     /// A disk is full.
     pub const DISK_FULL: &str = "E0505";
-    /// More than is taken at once: a message too large, or too many open calls.
+    /// A limit was exceeded, such as the message size or the number of concurrent calls.
     pub const LIMIT: &str = "E0506";
-    /// An image cannot be read, fetched or kept.
+    /// An image cannot be read, pulled or stored.
     pub const IMAGE: &str = "E0601";
-    /// A defect of the program, or a damaged disk.
+    /// An internal error: a bug or a corrupted disk.
     pub const INTERNAL: &str = "E0900";
 }
 
-/// What kind of error it is: decides the gRPC code and the exit code of the command line.
+/// The category of an error. It determines the gRPC code and the CLI's exit code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Kind {
-    /// The request itself is wrong.
+    /// The request is invalid.
     Invalid,
-    /// What it names does not exist.
+    /// The requested object does not exist.
     NotFound,
-    /// The caller may not.
+    /// The caller does not have permission.
     Denied,
-    /// Somebody else was faster, or has the name.
+    /// The object was modified concurrently, or its name is in use.
     Conflict,
-    /// Cannot be done now; a retry may help.
+    /// The operation is temporarily impossible. A retry may succeed.
     Unavailable,
-    /// The object or the cluster is not in a state that allows it.
+    /// The state of the object or cluster does not allow the operation.
     Precondition,
     /// A deadline passed.
     Timeout,
     /// A disk is full.
     Full,
-    /// A defect, or a damaged disk.
+    /// A bug or a corrupted disk.
     Internal,
 }
 
-/// A domain error as callers get it.
+/// An error that the API returns to callers.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ApiError {
-    /// What kind.
+    /// The category.
     pub kind: Kind,
-    /// One of [`code`], or a newer server's.
+    /// A value from [`code`], or a code that a newer server defines.
     pub code: String,
-    /// What happened and why.
+    /// A description of what failed and why.
     pub message: String,
-    /// What to do next.
+    /// A suggestion for how to fix the problem.
     pub hint: Option<String>,
-    /// Fields that are wrong; only for [`Kind::Invalid`].
+    /// The invalid fields. Used only with [`ApiErrorKind::Invalid`].
     pub fields: Vec<FieldError>,
 }
 
 impl ApiError {
-    /// An error of a kind, with its code and words.
+    /// Creates an error without a hint.
     pub fn new(kind: Kind, code: &str, message: impl Into<String>) -> Self {
         Self { kind, code: code.to_owned(), message: message.into(), hint: None, fields: Vec::new() }
     }
 
-    /// The same with what to do next.
+    /// Adds a suggestion for how to fix the problem.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
     }
 
-    /// Fields that are wrong; the message names them all.
+    /// Creates an error for invalid fields. The message lists all of them.
     #[must_use]
     pub fn invalid(fields: Vec<FieldError>) -> Self {
         let message = fields.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
         Self { fields, ..Self::new(Kind::Invalid, code::INVALID, message) }
     }
 
-    /// Nothing of that `noun` has the id or name `reference`.
+    /// Creates an error for a `reference` that matches no object of the kind `noun`.
     #[must_use]
     pub fn not_found(noun: &str, reference: &str) -> Self {
         Self::new(Kind::NotFound, code::NOT_FOUND, format!("no {noun} has the id or name `{reference}`"))
     }
 
-    /// Several of that `noun` have the prefix or name `reference`.
+    /// Creates an error for a `reference` that matches several objects of the kind `noun`.
     #[must_use]
     pub fn ambiguous(noun: &str, reference: &str, count: usize) -> Self {
-        Self::new(Kind::Invalid, code::AMBIGUOUS, format!("`{reference}` means {count} {noun}s: give more characters of the id"))
+        Self::new(Kind::Invalid, code::AMBIGUOUS, format!("`{reference}` matches {count} {noun}s: use a longer id prefix"))
     }
 
-    /// The caller may not do that.
+    /// Creates a permission error.
     #[must_use]
     pub fn denied(message: impl Into<String>) -> Self {
         Self::new(Kind::Denied, code::DENIED, message)
     }
 
-    /// The caller's node was removed. Its agent stops all containers when the managers agree on that.
+    /// Creates the error for a caller whose node was removed. The agent stops all its containers
+    /// once the managers agree on this.
     #[must_use]
     pub fn removed() -> Self {
         Self::new(Kind::Denied, code::REMOVED, "this node was removed from the cluster")
-            .hint("on that node: `cluster leave --force`, then `cluster join`")
+            .hint("to rejoin, run `cluster leave --force` and then `cluster join` on that node")
     }
 
-    /// The caller's certificate has ended, and its node has used a newer one. Not the word "removed", which stops containers.
+    /// Creates the error for an expired certificate whose node has used a newer one. It must differ
+    /// from [`ApiError::removed`], which makes the agent stop its containers.
     #[must_use]
     pub fn outlived() -> Self {
-        Self::denied("this certificate has ended, and is not the last one that its node has used")
-            .hint("if this is the node itself and no copy of its disk: `cluster leave --force`, then `cluster join`")
+        Self::denied("this certificate has expired, and its node has since used a newer one")
+            .hint("if this is the original node and not a copy of its disk, run `cluster leave --force` and then `cluster join`")
     }
 
-    /// Somebody else was faster.
+    /// Creates an error for a concurrent modification.
     #[must_use]
     pub fn conflict(message: impl Into<String>) -> Self {
-        Self::new(Kind::Conflict, code::CHANGED, message).hint("look at it again, then repeat the command")
+        Self::new(Kind::Conflict, code::CHANGED, message).hint("check the current state, then run the command again")
     }
 
-    /// The object is not in a state that allows it.
+    /// Creates an error for an operation that the object's state does not allow.
     #[must_use]
     pub fn precondition(message: impl Into<String>) -> Self {
         Self::new(Kind::Precondition, code::PRECONDITION, message)
     }
 
-    /// No leader is known or reachable.
+    /// Creates an error for when no leader is known or reachable.
     #[must_use]
     pub fn no_leader(message: impl Into<String>) -> Self {
         Self::new(Kind::Unavailable, code::NO_LEADER, message)
-            .hint("running tasks keep running; bring back enough managers for a majority, then repeat the command")
+            .hint("running tasks are not affected; bring a majority of the managers back online, then run the command again")
     }
 
-    /// Not reachable just now.
+    /// Creates an error for a temporary failure.
     #[must_use]
     pub fn unavailable(message: impl Into<String>) -> Self {
         Self::new(Kind::Unavailable, code::UNAVAILABLE, message)
     }
 
-    /// A defect, or a damaged disk.
+    /// Creates an error for a bug or a corrupted disk.
     #[must_use]
     pub fn internal(message: impl Into<String>) -> Self {
         Self::new(Kind::Internal, code::INTERNAL, message)
     }
 }
 
-/// What an agent or reader hears from a manager that does not lead, or no longer: where the leader is, when that is known.
+/// Returns the status with which a manager that is not the leader rejects a call. It includes the
+/// leader's address, if known.
 #[must_use]
 pub fn not_leading(leader: Option<std::net::SocketAddr>) -> Status {
-    let mut status = Status::failed_precondition("this manager does not lead");
+    let mut status = Status::failed_precondition("this manager is not the leader");
     if let Some(address) = leader.and_then(|leader| MetadataValue::try_from(leader.to_string()).ok()) {
         status.metadata_mut().insert(LEADER_KEY, address);
     }
     status
 }
 
-/// The leader that a refusal names.
+/// Returns the leader's address from a [`not_leader`] status.
 #[must_use]
 pub fn leader(status: &Status) -> Option<&str> {
     status.metadata().get(LEADER_KEY)?.to_str().ok().filter(|leader| !leader.is_empty())
 }
 
-/// Whether a refusal only says that its manager does not lead, or is not ready, or no longer: another one may answer.
+/// Returns whether the status only means that the manager is not the leader or is not ready, so
+/// that another manager may succeed.
 #[must_use]
 pub fn is_elsewhere(status: &Status) -> bool {
     match status.code() {
         Code::Unavailable => ApiError::from(status).code == code::NO_LEADER,
-        // The domain's errors have a code of their own; this is the refusal of a port or a stream without its manager.
+        // Domain errors carry an error code. A status without one comes from a port or stream that
+        // has no manager behind it.
         Code::FailedPrecondition => !status.metadata().contains_key(CODE_KEY),
         _ => false,
     }
 }
 
-/// Whether who was asked does not know the method: it is of an older version.
+/// Returns whether the server does not implement the method, because it is an older version.
 fn is_unknown(status: &Status) -> bool {
     match status.code() {
         Code::Unimplemented => true,
@@ -237,7 +245,8 @@ fn is_unknown(status: &Status) -> bool {
     }
 }
 
-/// Why a call failed: the words of a manager, or what is below a "transport error".
+/// Returns the root cause of a failed call: the server's message, or the innermost source of a
+/// transport error.
 #[must_use]
 pub fn cause(status: &Status) -> String {
     let mut words = status.message().to_owned();
@@ -292,13 +301,14 @@ impl From<Status> for ApiError {
 
 impl From<&Status> for ApiError {
     fn from(status: &Status) -> Self {
-        // Only what went wrong on the way here has a source: the connection broke, as when a manager ends. It is no answer.
+        // Only local transport errors have a source. This is a lost connection, such as when a
+        // manager exits, and not a response from the server.
         if status.code() == Code::Unknown && std::error::Error::source(status).is_some() {
-            return Self::unavailable(format!("the connection broke: {}", cause(status)));
+            return Self::unavailable(format!("connection lost: {}", cause(status)));
         }
         if is_unknown(status) {
-            return Self::precondition("the daemon that this needs is of an older version of cluster, which cannot do it")
-                .hint("update cluster on all hosts, the managers too, then repeat the command");
+            return Self::precondition("the daemon runs an older version of cluster that does not support this operation")
+                .hint("upgrade cluster on all hosts, including the managers, then run the command again");
         }
         let kind = kind(status.code());
         let metadata = status.metadata();
@@ -317,7 +327,7 @@ fn field(line: &[u8]) -> Option<FieldError> {
     Some(FieldError::new(field, reason))
 }
 
-/// At most `most` bytes of a text, cut between characters, with a mark where it was cut.
+/// Truncates `text` to at most `most` bytes at a character boundary, and marks the truncation.
 fn cut(text: &str, most: usize) -> String {
     const MARK: &str = " ...";
     if text.len() <= most {
@@ -367,7 +377,7 @@ fn default_code(kind: Kind) -> &'static str {
         Kind::Unavailable => code::UNAVAILABLE,
         Kind::Precondition => code::PRECONDITION,
         Kind::Timeout => code::TIMEOUT,
-        // Who means a full disk says so.
+        // An error about a full disk always carries its own code.
         Kind::Full => code::LIMIT,
         Kind::Internal => code::INTERNAL,
     }

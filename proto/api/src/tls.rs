@@ -1,8 +1,9 @@
-//! Mutual TLS: the server side of a manager's port, and channels to managers.
+//! Mutual TLS for a manager's port and for channels to managers.
 //!
-//! TLS 1.3 and 1.2 by rustls. A client's certificate is optional in the handshake, since a joining node has none; the guard then lets such
-//! a caller reach only the methods for anyone. A server must hold a manager's certificate of the same cluster, and be a manager still
-//! (`present`).
+//! rustls provides TLS 1.3 and 1.2. The client certificate is optional in the handshake, because a
+//! joining node has none; the authorization layer limits such a client to the public methods. A
+//! server must present a manager certificate from the same cluster and must still be a manager
+//! (`manager_verifier`).
 
 mod nodes;
 mod present;
@@ -28,15 +29,15 @@ use crate::identity::{Credentials, Identity, InvalidCredentials, MANAGER_NAME, d
 pub use nodes::{between_nodes, registry_config};
 use present::PresentManager;
 
-/// HTTP/2 pings on a connection, so that a half-open one is found (failures C6).
+/// The interval of the HTTP/2 pings that detect half-open connections.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How long a channel waits for a silent manager.
+/// How long a channel waits for an unresponsive manager.
 #[derive(Debug, Clone, Copy)]
 struct Timeouts {
-    /// From the first SYN to the end of the handshake.
+    /// The timeout from the first SYN to the end of the TLS handshake.
     connect: Duration,
-    /// For the response to a ping.
+    /// The timeout for the response to a ping.
     keepalive: Duration,
 }
 
@@ -51,14 +52,14 @@ fn provider() -> Arc<CryptoProvider> {
 
 fn roots(root: &CertificateDer<'static>) -> Result<Arc<RootCertStore>, InvalidCredentials> {
     let mut store = RootCertStore::empty();
-    store.add(root.clone()).map_err(|error| InvalidCredentials(format!("the root certificate: {error}")))?;
+    store.add(root.clone()).map_err(|error| InvalidCredentials(format!("invalid root certificate: {error}")))?;
     Ok(Arc::new(store))
 }
 
-/// What the port of a manager presents and asks for.
+/// Returns the TLS configuration for a manager's port.
 ///
 /// # Errors
-/// When the root certificate cannot be used.
+/// Fails if the root certificate is invalid.
 pub fn server_config(credentials: &Credentials) -> Result<Arc<ServerConfig>, InvalidCredentials> {
     server(credentials, b"h2")
 }
@@ -93,24 +94,26 @@ fn client_config(credentials: &Credentials) -> Result<ClientConfig, InvalidCrede
 }
 
 fn with_h2(mut config: ClientConfig) -> ClientConfig {
-    // Each connection looks at the other's certificate anew.
+    // Disable resumption, so that every connection verifies the peer's certificate again.
     config.resumption = Resumption::disabled();
     config.alpn_protocols = vec![b"h2".to_vec()];
     config
 }
 
-/// A channel to the manager at `address` (`host:port`), with this node's credentials. It connects when first used, and again after a break.
+/// Creates a channel to the manager at `address` (`host:port`) with this node's credentials. It
+/// connects on first use and reconnects automatically.
 ///
 /// # Errors
-/// When the address is none, or the credentials cannot be used.
+/// Fails if the address or the credentials are invalid.
 pub fn connect(address: &str, credentials: &Credentials) -> Result<Channel, InvalidCredentials> {
     channel(address, client_config(credentials)?, FAILOVER)
 }
 
-/// A channel for a node that has no certificate yet: it insists on a cluster whose root certificate has the digest of its join token.
+/// Creates a channel for a node that has no certificate yet. It trusts only the root certificate
+/// whose digest is in the join token.
 ///
 /// # Errors
-/// When the address is none.
+/// Fails if the address is invalid.
 pub fn connect_pinned(address: &str, root_digest: [u8; 32]) -> Result<Channel, InvalidCredentials> {
     channel(address, pinned_config(root_digest)?, FAILOVER)
 }
@@ -135,7 +138,7 @@ fn pinned_config(root_digest: [u8; 32]) -> Result<ClientConfig, InvalidCredentia
 
 fn channel(address: &str, config: ClientConfig, timeouts: Timeouts) -> Result<Channel, InvalidCredentials> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|_| InvalidCredentials(format!("`{address}` is no address: HOST:PORT is expected")))?
+        .map_err(|_| InvalidCredentials(format!("invalid address `{address}`: expected HOST:PORT")))?
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(timeouts.keepalive)
         .keep_alive_while_idle(false);
@@ -151,19 +154,19 @@ async fn open(
 ) -> std::io::Result<TokioIo<tokio_rustls::client::TlsStream<TcpStream>>> {
     let invalid = |what: &str| std::io::Error::new(std::io::ErrorKind::InvalidInput, what.to_owned());
     let authority = uri.authority().ok_or_else(|| invalid("no host in the address"))?.to_string();
-    let name = ServerName::try_from(MANAGER_NAME).map_err(|_| invalid("the manager's name"))?;
+    let name = ServerName::try_from(MANAGER_NAME).map_err(|_| invalid("invalid TLS server name for managers"))?;
     let connecting = async {
         let stream = TcpStream::connect(&authority).await?;
         stream.set_nodelay(true)?;
         connector.connect(name, stream).await
     };
     let stream = tokio::time::timeout(timeout, connecting).await.map_err(|_| {
-        std::io::Error::new(std::io::ErrorKind::TimedOut, format!("no answer from {authority} within {} s", timeout.as_secs()))
+        std::io::Error::new(std::io::ErrorKind::TimedOut, format!("no response from {authority} within {} s", timeout.as_secs()))
     })?;
     stream.map(TokioIo::new)
 }
 
-/// Presents the credentials as they are at the moment of a handshake.
+/// Presents the credentials that are current at the time of each handshake.
 #[derive(Debug)]
 struct Current(Credentials);
 
@@ -183,8 +186,9 @@ impl ResolvesClientCert for Current {
     }
 }
 
-/// Takes a node's certificate after its end too, else a node that was off for long could never renew it. The guard sees to it that it can do
-/// nothing else (failures C11).
+/// Accepts expired node certificates, because a node that was offline for a long time could
+/// otherwise never renew its certificate. The authorization layer allows such a caller nothing
+/// except renewal.
 #[derive(Debug)]
 struct AnyAge(Arc<dyn ClientCertVerifier>);
 
@@ -236,7 +240,7 @@ impl ClientCertVerifier for AnyAge {
     }
 }
 
-/// Accepts a manager's certificate only under the one root that has the digest of the join token (failures H3).
+/// Accepts a manager certificate only if it chains to the root whose digest is in the join token.
 #[derive(Debug)]
 struct PinnedRoot {
     digest: [u8; 32],

@@ -1,4 +1,4 @@
-//! Assignments and the stamps that order them.
+//! Conversions for task assignments, image prefetches and session stamps.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -60,7 +60,7 @@ impl TryFrom<pb::TaskAssignment> for TaskAssignment {
     }
 }
 
-/// One piece; `more` is for the caller to look at.
+/// Decodes one chunk. The caller must handle `more`.
 impl TryFrom<pb::Assignments> for Delivery<TaskAssignment> {
     type Error = FieldError;
 
@@ -83,7 +83,7 @@ impl TryFrom<pb::ImageAhead> for ImageAhead {
     }
 }
 
-/// One piece; `more` is for the caller to look at.
+/// Decodes one chunk. The caller must handle `more`.
 impl TryFrom<pb::AheadPiece> for Delivery<ImageAhead> {
     type Error = FieldError;
 
@@ -92,7 +92,7 @@ impl TryFrom<pb::AheadPiece> for Delivery<ImageAhead> {
     }
 }
 
-/// A piece of things that are found by an id.
+/// Decodes one chunk of an update whose items are keyed by id.
 fn gathered<P, T>(full: bool, put: Vec<P>, remove: &[String]) -> Result<Delivery<T>, FieldError>
 where
     T: Delivered<Key: FromStr<Err: Display>> + TryFrom<P, Error = FieldError>,

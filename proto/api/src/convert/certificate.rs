@@ -1,4 +1,4 @@
-//! Certificates of routes and their authorities, as users see them: without any key.
+//! Conversions for route certificates and ACME issuers. Private keys are never included.
 
 use cluster_types::certificate::{Issued, Order, Renewal, Setback};
 use cluster_types::{Certificate, Issuer, Payload, Timestamp};

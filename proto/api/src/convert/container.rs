@@ -1,4 +1,4 @@
-//! The container of a task: its process, mounts and limits of the process.
+//! Conversions for container specs, mounts and ulimits.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Health checks, and what a node says of a container's health.
+//! Conversions for health checks and their results.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ impl TryFrom<pb::HealthSpec> for HealthSpec {
         let test = match spec.test {
             None => HealthTest::Inherit,
             Some(pb::health_spec::Test::None(true)) => HealthTest::None,
-            Some(pb::health_spec::Test::None(false)) => return Err(FieldError::new("none", "must be true where it is given")),
+            Some(pb::health_spec::Test::None(false)) => return Err(FieldError::new("none", "must be true if it is set")),
             Some(pb::health_spec::Test::Cmd(list)) => HealthTest::Cmd(list.items),
             Some(pb::health_spec::Test::CmdShell(line)) => HealthTest::CmdShell(line),
         };

@@ -1,4 +1,4 @@
-//! What a container has of its host, and where its output goes.
+//! Conversions for a container's host access and logging options.
 
 use cluster_types::{DeviceMount, Guard, Isolation, LogDriver, Logging, Shared};
 

@@ -1,4 +1,5 @@
-//! Jobs: their schedule and their runs. The books of settled slots stay with the managers.
+//! Conversions for job schedules and runs. The set of finished slots is internal to the managers
+//! and is not sent.
 
 use cluster_types::{JobRun, JobStatus, Overlap, Schedule, SlotRanges, Timestamp};
 

@@ -1,4 +1,5 @@
-//! What the cluster keeps of images. Digests are judged where they are used: a registry has more kinds of them than images do.
+//! Conversions for manifests and tags. Digests are validated where they are used, because a
+//! registry accepts more digest algorithms than image references do.
 
 use cluster_types::{Blob, Manifest, Tag};
 
@@ -41,7 +42,7 @@ impl From<pb::Manifest> for Manifest {
             artifact_type: manifest.artifact_type,
             config: manifest.config,
             origin: manifest.origin,
-            // The managers say that.
+            // Only the managers set this field.
             node: None,
         }
     }

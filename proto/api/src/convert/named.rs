@@ -1,4 +1,4 @@
-//! Named objects: what users keep under a name. Of a secret thing only what may be seen is sent.
+//! Conversions for named objects. Secret fields are never included.
 
 use cluster_types::{Access, Content, Login, Named, Payload, Permit, Volume};
 

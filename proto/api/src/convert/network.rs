@@ -1,4 +1,4 @@
-//! Networks: their objects, and what tasks, services and nodes have of them.
+//! Conversions for networks, and for the network fields of tasks, services and nodes.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -68,7 +68,7 @@ impl TryFrom<pb::Network> for Network {
         });
         Ok(Self {
             blocks: blocks.collect::<Result<_, FieldError>>()?,
-            // Nodes alone are told them.
+            // These names are sent only to nodes, in the network view.
             names: Default::default(),
             meta: required("meta", network.meta)?,
             id: parsed("id", &network.id)?,
@@ -91,13 +91,13 @@ impl TryFrom<pb::NetworkPool> for NetworkPool {
         Ok(Self {
             pool: parsed("pool", &pool.pool)?,
             network_prefix: u8::try_from(pool.network_prefix)
-                .map_err(|_| FieldError::new("network_prefix", format!("{} is no prefix", pool.network_prefix)))?,
+                .map_err(|_| FieldError::new("network_prefix", format!("{} is not a valid prefix length", pool.network_prefix)))?,
             data_port: port("data_port", pool.data_port)?,
         })
     }
 }
 
-/// A port number or a node's number.
+/// Converts a 16-bit value, such as a port or an overlay number.
 pub(super) fn port(field: &str, number: u32) -> Result<u16, FieldError> {
     u16::try_from(number).map_err(|_| FieldError::new(field, format!("{number} is out of range: use 0 to 65535")))
 }
@@ -132,7 +132,7 @@ impl TryFrom<pb::StackNetwork> for NamedAttachment {
     }
 }
 
-/// Most services take the address that the cluster chooses.
+/// Encodes an optional static address. Most services have none.
 fn address(address: Option<Ipv4Addr>) -> String {
     address.map(|address| address.to_string()).unwrap_or_default()
 }
@@ -260,9 +260,9 @@ impl TryFrom<pb::NodeNetwork> for NodeNetwork {
     }
 }
 
-/// A block of a node, of any size.
+/// Parses an address block, which may have any prefix length.
 pub(super) fn block(field: &str, text: &str) -> Result<Subnet, FieldError> {
-    let wrong = || FieldError::new(field, format!("`{text}` is no subnet"));
+    let wrong = || FieldError::new(field, format!("`{text}` is not a valid subnet"));
     let (base, prefix) = text.split_once('/').ok_or_else(wrong)?;
     let (base, prefix) = (parsed(field, base)?, parsed(field, prefix)?);
     Subnet::around(base, prefix).filter(|subnet| subnet.base() == base).ok_or_else(wrong)

@@ -1,4 +1,4 @@
-//! Network views.
+//! Conversions for network views and endpoint deltas.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -126,12 +126,12 @@ impl From<(&Ipv4Addr, &Vec<String>)> for pb::LentAddress {
 }
 
 impl pb::LentAddress {
-    /// The address, and its names.
+    /// Returns the address and its DNS names.
     ///
     /// # Errors
-    /// When it is no address.
+    /// Fails if the address is not a valid IPv4 address.
     pub fn read(self) -> Result<(Ipv4Addr, Vec<String>), FieldError> {
-        let address = self.address.parse().map_err(|_| FieldError::new("names.address", "is no IPv4 address"))?;
+        let address = self.address.parse().map_err(|_| FieldError::new("names.address", "is not a valid IPv4 address"))?;
         Ok((address, self.names))
     }
 }
@@ -227,7 +227,7 @@ impl TryFrom<pb::Turnover> for Turnover {
     }
 }
 
-/// One piece; `more` and the version are for the caller to look at.
+/// Decodes one chunk. The caller must handle `more` and `version`.
 impl TryFrom<pb::NetworkPiece> for ViewDelivery {
     type Error = FieldError;
 

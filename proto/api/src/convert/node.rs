@@ -1,4 +1,4 @@
-//! Nodes: their spec, description, presence and manager seat.
+//! Conversions for nodes: their spec, description, status and Raft membership.
 
 use cluster_types::{
     Availability, DrainSpec, Format, ManagerSeat, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, Platform, Role, Timestamp,

@@ -1,4 +1,4 @@
-//! Placement, and generic resources of nodes and tasks.
+//! Conversions for placement rules and generic resources.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -55,7 +55,7 @@ impl TryFrom<pb::Placement> for Placement {
     }
 }
 
-/// Each text of a list, parsed.
+/// Parses each string of a repeated field.
 fn texts<T: std::str::FromStr<Err: std::fmt::Display>>(field: &str, texts: &[String]) -> Result<Vec<T>, FieldError> {
     texts.iter().enumerate().map(|(index, text)| parsed(&format!("{field}[{index}]"), text)).collect()
 }
@@ -80,12 +80,12 @@ impl From<pb::NodeLoss> for NodeLoss {
     }
 }
 
-/// What a node has, by kind.
+/// Encodes a node's generic resources.
 pub(super) fn pools(pools: &GenericPools) -> HashMap<String, pb::GenericPool> {
     pools.iter().map(|(kind, pool)| (kind.clone(), pool.into())).collect()
 }
 
-/// The same from the wire.
+/// Decodes a node's generic resources.
 pub(super) fn read_pools(pools: HashMap<String, pb::GenericPool>) -> Result<GenericPools, FieldError> {
     let read = |(kind, pool): (String, pb::GenericPool)| {
         let pool = pool.try_into().map_err(|error: FieldError| error.within(&format!("generic[{kind}]")))?;
@@ -116,13 +116,13 @@ impl TryFrom<pb::GenericPool> for GenericPool {
     }
 }
 
-/// The instances of a task; absent when there are none.
+/// Encodes the instances granted to a task, or returns `None` if there are none.
 pub(super) fn grant(grant: &GenericGrant) -> Option<pb::GenericGrant> {
     let kinds = grant.iter().map(|(kind, names)| (kind.clone(), pb::StringList { items: names.clone() }));
     (!grant.is_empty()).then(|| pb::GenericGrant { kinds: kinds.collect() })
 }
 
-/// The same from the wire.
+/// Decodes the instances granted to a task.
 pub(super) fn read_grant(grant: Option<pb::GenericGrant>) -> GenericGrant {
     grant.map(|grant| grant.kinds.into_iter().map(|(kind, names)| (kind, names.items)).collect()).unwrap_or_default()
 }

@@ -1,5 +1,5 @@
-//! Updates of services: their configuration, how they go, and the history of specs. What only the rollout needs to count stays with the
-//! managers.
+//! Conversions for update configurations, update statuses and revisions. The rollout's internal
+//! bookkeeping is not sent.
 
 use std::time::Duration;
 

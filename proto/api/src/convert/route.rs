@@ -1,4 +1,5 @@
-//! Routes, which travel as their text, what holds for all of them, and what routers count.
+//! Conversions for routes, routing settings and request statistics. Routes are sent in their text
+//! form.
 
 use cluster_types::route::{Answers, RouteTraffic};
 use cluster_types::{Canary, Ratio, Replica, RoutesView, Routing, RoutingView};
@@ -91,7 +92,7 @@ impl From<RouteTraffic> for pb::RouteTraffic {
     }
 }
 
-/// Classes that are others than ours count as empty.
+/// A histogram with a different number of buckets is treated as empty.
 impl From<&pb::RouteTraffic> for Answers {
     fn from(traffic: &pb::RouteTraffic) -> Self {
         Self {

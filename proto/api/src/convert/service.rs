@@ -1,4 +1,4 @@
-//! Services, their mode and ports.
+//! Conversions for services, their modes and their published ports.
 
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ impl TryFrom<pb::PublishedPort> for PublishedPort {
 
     fn try_from(port: pb::PublishedPort) -> Result<Self, FieldError> {
         let number =
-            |field, number: u32| u16::try_from(number).map_err(|_| FieldError::new(field, format!("{number} is no port: use 0 to 65535")));
+            |field, number: u32| u16::try_from(number).map_err(|_| FieldError::new(field, format!("{number} is not a valid port: use 0 to 65535")));
         Ok(Self {
             target: number("target", port.target)?,
             published: number("published", port.published)?,
@@ -75,7 +75,7 @@ impl TryFrom<pb::service_spec::Mode> for ServiceMode {
             Global(true) => Ok(Self::Global),
             ReplicatedJob(job) => Ok(Self::ReplicatedJob { max_concurrent: job.max_concurrent, total: job.total }),
             GlobalJob(true) => Ok(Self::GlobalJob),
-            Global(false) | GlobalJob(false) => Err(FieldError::new("global", "must be true where it is given")),
+            Global(false) | GlobalJob(false) => Err(FieldError::new("global", "must be true if it is set")),
         }
     }
 }
@@ -153,7 +153,7 @@ impl TryFrom<pb::Service> for Service {
             job: optional("job", service.job)?,
             update: optional("update", service.update)?,
             endpoint: required("endpoint", service.endpoint)?,
-            // The leader says it of each task that it lists.
+            // The leader includes this reason in each task that it lists instead.
             unplaced: Vec::new(),
         })
     }

@@ -1,4 +1,5 @@
-//! The task template: reservation, limits, restart policy, placement, network.
+//! Conversions for the task template: reservations, limits, restart policy, placement and network
+//! mode.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Tasks and what is known of them.
+//! Conversions for tasks and their status.
 
 use cluster_types::{ContainerStatus, DesiredState, Lifetime, PortBinding, Task, TaskId, TaskState, TaskStatus, Timestamp, Version};
 
@@ -129,7 +129,7 @@ impl TryFrom<pb::Task> for Task {
     }
 }
 
-/// Most tasks share no other one's network.
+/// Encodes a task's network parent. Most tasks have none.
 pub(super) fn beside(task: Option<TaskId>) -> String {
     task.map(|task| task.to_string()).unwrap_or_default()
 }

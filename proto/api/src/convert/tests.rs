@@ -1,4 +1,5 @@
-//! There and back is the identity for every object; what is wrong is named by its path.
+//! Tests that every object survives a round trip, and that errors name the path of the invalid
+//! field.
 
 mod network;
 mod service;
@@ -235,7 +236,7 @@ prop_compose! {
     }
 }
 
-/// Without the flow label of IPv6, which a text does not carry.
+/// Drops the IPv6 flow label, which the text form does not preserve.
 fn plain(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip(), address.port())
 }
@@ -355,11 +356,11 @@ fn what_is_wrong_is_named_by_its_path() {
 
     let mut port = web();
     port.ports = vec![pb::PublishedPort { target: 70_000, ..Default::default() }];
-    assert_eq!(refused(port), "ports[0].target: 70000 is no port: use 0 to 65535");
+    assert_eq!(refused(port), "ports[0].target: 70000 is not a valid port: use 0 to 65535");
 
     let mut mode = web();
     mode.mode = Some(pb::service_spec::Mode::Global(false));
-    assert_eq!(refused(mode), "mode.global: must be true where it is given");
+    assert_eq!(refused(mode), "mode.global: must be true if it is set");
 
     let mut constraint = web();
     constraint.task.as_mut().unwrap().placement.as_mut().unwrap().constraints = vec!["node.role".into()];

@@ -1,4 +1,5 @@
-//! Secrets and configs: as files of a container, as nodes are told of them, and as users see them, which is without their contents.
+//! Conversions for secrets and configs: their mounts, the content sent to nodes, and the metadata
+//! shown to users.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use crate::pb;
 
 same_values!(ValueKind, pb::ValueKind: Secret = Secret, Config = Config);
 
-/// The id of what is to be found by its name.
+/// The placeholder id of a mount that refers to its object by name.
 const BY_NAME: NamedId = NamedId::from_bits(0);
 
 impl From<&ValueMount> for pb::ValueMount {
@@ -86,7 +87,7 @@ impl TryFrom<pb::NodeValue> for NodeValue {
     }
 }
 
-/// One piece; `more` is for the caller to look at.
+/// Decodes one chunk. The caller must handle `more`.
 impl TryFrom<pb::ValuePiece> for Delivery<NodeValue> {
     type Error = FieldError;
 
@@ -99,7 +100,7 @@ impl TryFrom<pb::ValuePiece> for Delivery<NodeValue> {
     }
 }
 
-/// What is in the versions is not sent: they come out empty.
+/// The content of the versions is not sent, so it is empty after decoding.
 impl TryFrom<pb::Values> for Values {
     type Error = FieldError;
 

@@ -1,4 +1,4 @@
-//! What a request says of its caller, and what that is worth now.
+//! Authenticates and authorizes the caller of one request against the current state.
 
 use std::net::IpAddr;
 
@@ -14,10 +14,11 @@ use crate::callers::{CallerKind, allowed, known};
 use crate::incoming::Peer;
 use crate::status::{Kind, code};
 
-/// Where managers speak with each other. A new one hears of the cluster, and of its nodes, by these methods alone.
+/// The path prefix of the Raft methods. They are the only way for a new manager to learn about the
+/// cluster and its nodes.
 const RAFT: &str = "/cluster.v1.Raft/";
 
-/// See the module.
+/// The parts of a request that identify its caller and method.
 pub(super) struct Claim {
     peer: Option<Peer>,
     forwarded: Option<HeaderValue>,
@@ -31,14 +32,14 @@ impl Claim {
         Self { peer: request.extensions().get().cloned(), forwarded: header(FORWARDED), token: header(TOKEN), uri: request.uri().clone() }
     }
 
-    /// Lets the connection of a stranger last for as long as he has a token that is good.
+    /// Keeps a connection without a certificate open for as long as it presents a valid token.
     fn welcome(&self) {
         if let Some(Peer::Network { identity: None, welcome, .. }) = &self.peer {
             welcome.say();
         }
     }
 
-    /// The address of a caller that shows no certificate of its own.
+    /// Returns the address of a network caller that presented no certificate.
     pub(super) fn stranger(&self) -> Option<IpAddr> {
         match &self.peer {
             Some(Peer::Network { identity: None, address, .. }) => Some(address.ip()),
@@ -46,7 +47,7 @@ impl Claim {
         }
     }
 
-    /// Who calls, if it may.
+    /// Returns the caller if it may call the requested method.
     pub(super) fn judge(&self, admit: &Admit) -> Result<Caller, Status> {
         let direct = self.direct(admit)?;
         let caller = match &self.forwarded {
@@ -57,8 +58,8 @@ impl Claim {
         if allowed(path, caller.kind) { Ok(caller) } else { Err(refusal(path, caller)) }
     }
 
-    /// Who is at the other end of the connection, in the lesser of the certificate's role and the state's. Without any when the certificate
-    /// has ended.
+    /// Authenticates the peer of the connection. A node gets the lesser of its certificate's role
+    /// and its role in the state, and no role if its certificate has expired.
     fn direct(&self, admit: &Admit) -> Result<Caller, Status> {
         let caller = Caller::from_peer(self.peer.as_ref());
         let Some(Peer::Network { identity: Some(identity), .. }) = &self.peer else {
@@ -81,11 +82,11 @@ impl Claim {
     }
 }
 
-/// The caller that a manager passes a request on for, as the state has it. An operator is worth as much as the manager that he came
-/// through first.
+/// Resolves the caller for which a manager forwarded the request, according to the current state. A
+/// forwarded operator is trusted only as much as the manager that first received the request.
 fn named(value: &HeaderValue, by: Caller, admit: &Admit) -> Result<Caller, Status> {
     let named = value.to_str().ok().and_then(Caller::from_forwarded);
-    let named = named.ok_or_else(|| Status::permission_denied("the forwarded caller cannot be read"))?;
+    let named = named.ok_or_else(|| Status::permission_denied("the forwarded caller is malformed"))?;
     if let Some(token) = named.token {
         let (_, access) = admit.token(Shown::Id(token)).ok_or_else(unknown_token)?;
         return Ok(Caller { kind: access.into(), node: by.node, ..named });
@@ -105,7 +106,7 @@ fn named(value: &HeaderValue, by: Caller, admit: &Admit) -> Result<Caller, Statu
     }
 }
 
-/// Who shows an access token.
+/// Authenticates a caller by its access token.
 fn holder(text: &HeaderValue, admit: &Admit) -> Result<Caller, Status> {
     let token: AccessToken =
         text.to_str().unwrap_or_default().parse().map_err(|error: InvalidToken| Status::unauthenticated(error.to_string()))?;
@@ -114,34 +115,35 @@ fn holder(text: &HeaderValue, admit: &Admit) -> Result<Caller, Status> {
 }
 
 fn unknown_token() -> Status {
-    let error = ApiError::new(Kind::Denied, code::TOKEN, "the access token is not known to this cluster: it has ended, or was removed");
-    error.hint("get another one: cluster token create NAME     on a manager's host").into()
+    let error = ApiError::new(Kind::Denied, code::TOKEN, "this cluster does not recognize the access token: it has expired or was removed");
+    error.hint("create a new token on a manager: cluster token create NAME").into()
 }
 
-/// The state that this manager knows is older than the caller's certificate: another manager knows more.
+/// Returns the error for a caller whose certificate is newer than this manager's state. Another
+/// manager may be more up to date.
 fn unheard() -> Status {
-    let error = ApiError::new(Kind::Unavailable, code::NO_LEADER, "this manager has not heard of the calling node yet");
-    error.hint("try again in a moment, or ask another manager").into()
+    let error = ApiError::new(Kind::Unavailable, code::NO_LEADER, "this manager has no record of the calling node yet");
+    error.hint("try again in a moment, or use another manager").into()
 }
 
 fn refusal(path: &str, caller: Caller) -> Status {
     match caller.kind {
-        CallerKind::Anyone => Status::unauthenticated(format!("{path} needs a certificate of this cluster")),
+        CallerKind::Anyone => Status::unauthenticated(format!("{path} requires a certificate from this cluster")),
         CallerKind::Expired => {
-            Status::unauthenticated(format!("{path} needs a certificate that has not ended: this one can only be renewed"))
+            Status::unauthenticated(format!("{path} requires a valid certificate: this one has expired and can only be renewed"))
         }
         CallerKind::Worker if path.starts_with("/cluster.v1.Control/") => {
-            let error = ApiError::denied("a worker's certificate does not open the managers' commands");
-            error.hint("give the command on the host of a manager").into()
+            let error = ApiError::denied("a worker node cannot run manager commands");
+            error.hint("run the command on a manager").into()
         }
-        _ if !known(path) => Status::unimplemented(format!("{path} is not known here")),
+        _ if !known(path) => Status::unimplemented(format!("unknown method {path}")),
         CallerKind::Reader | CallerKind::Deployer => {
             let needed = if allowed(path, CallerKind::Deployer) { "deploy" } else { "operator" };
-            let error = ApiError::denied(format!("this access token may not do that: it needs the role {needed}"));
-            error.hint(format!("ask for another one: cluster token create --role {needed} NAME     on a manager's host")).into()
+            let error = ApiError::denied(format!("this access token is not allowed to do that: the role {needed} is required"));
+            error.hint(format!("create a token with that role on a manager: cluster token create --role {needed} NAME")).into()
         }
         kind @ (CallerKind::Worker | CallerKind::Manager | CallerKind::Operator) => {
-            Status::permission_denied(format!("{path} is not open to a caller of kind {kind:?}"))
+            Status::permission_denied(format!("{path} cannot be called by a caller of kind {kind:?}"))
         }
     }
 }

@@ -1,4 +1,5 @@
-//! A call that lasts, such as a session or a watch: its caller is judged again while it does, and cut off when it may no longer.
+//! Rechecks authorization during long-running calls, such as sessions and watches, and terminates a
+//! call whose caller has lost access.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -14,10 +15,10 @@ use tower::BoxError;
 use super::Admit;
 use super::claim::Claim;
 
-/// Time between two looks.
+/// The interval between checks.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// Looks after one call.
+/// Rechecks the authorization of one call.
 pub(super) struct Watch {
     claim: Claim,
     admit: Admit,
@@ -26,13 +27,15 @@ pub(super) struct Watch {
 
 impl Watch {
     pub(super) fn new(claim: Claim, admit: Admit) -> Self {
-        // All calls are looked at in the same instant: an idle process wakes once for them.
+        // All calls are checked at the same instant, so an idle process wakes only once per
+        // interval.
         static FIRST: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
         let passed = Duration::from_nanos(FIRST.elapsed().subsec_nanos().into());
         Self { claim, admit, look: interval_at(Instant::now() + PERIOD.saturating_sub(passed), PERIOD) }
     }
 
-    /// The call's answer, whose stream ends with the refusal when its caller loses the right to it.
+    /// Runs the call. If the caller loses access, the response or its stream ends with the
+    /// authorization error.
     pub(super) async fn over<R, E>(mut self, call: impl Future<Output = Result<Response<R>, E>>) -> Result<Response<Body>, E>
     where
         R: http_body::Body<Data = bytes::Bytes, Error: Into<BoxError>> + Send + 'static,
@@ -44,7 +47,7 @@ impl Watch {
         }
     }
 
-    /// Ends when the caller may no longer.
+    /// Completes with the authorization error when the caller loses access.
     async fn lost(&mut self) -> Status {
         loop {
             self.look.tick().await;
@@ -62,7 +65,7 @@ impl Watch {
         Body::new(StreamBody::new(futures::stream::unfold(Some((self, frames)), async |open| {
             let (mut watch, mut frames) = open?;
             tokio::select! {
-                // First: a stream that always has more must not keep the look from being made.
+                // Poll the check first, so that a stream that is always ready cannot starve it.
                 biased;
                 status = watch.lost() => Some((Ok::<_, BoxError>(farewell(&status)), None)),
                 frame = futures::StreamExt::next(&mut frames) => Some((frame?, Some((watch, frames)))),
@@ -71,11 +74,11 @@ impl Watch {
     }
 }
 
-/// The last frame of a stream that is cut off: why.
+/// Builds the trailers that end a terminated stream with `status`.
 fn farewell(status: &Status) -> Frame<bytes::Bytes> {
     let mut trailers = http::HeaderMap::new();
     if let Err(error) = status.add_header(&mut trailers) {
-        tracing::error!(%error, "a refusal cannot be told");
+        tracing::error!(%error, "failed to encode the authorization error");
     }
     Frame::trailers(trailers)
 }

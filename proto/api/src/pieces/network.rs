@@ -1,4 +1,5 @@
-//! The messages of a network view. Most of a view is the same for all nodes, and is put into words once for all of them.
+//! Encodes network views. Most of a view is the same for all nodes, so each item is encoded once
+//! and cached.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -10,13 +11,14 @@ use prost::Message as _;
 use super::{Piece, cut};
 use crate::pb;
 
-/// Endpoints of a service in one item: with the longest host names they take two thirds of a piece.
+/// The maximum number of endpoints in one item. With the longest host names they fill two thirds of
+/// a chunk.
 const MOST_ENDPOINTS: usize = 4_000;
 
-/// What a step takes beside its words, in bytes, roughly.
+/// The approximate size of a cache entry, excluding the encoded data.
 const STEP_BYTES: usize = 256;
 
-/// What was put into words, for the views of one state.
+/// A cache of encoded items for the views of one state.
 #[derive(Default)]
 pub struct Wording {
     steps: Mutex<Steps>,
@@ -24,23 +26,24 @@ pub struct Wording {
 
 #[derive(Default)]
 struct Steps {
-    /// By where an item is in memory, and the one that it follows.
+    /// The entries, keyed by the memory addresses of the item and of its previous version.
     known: HashMap<(usize, Option<usize>), Step>,
     bytes: usize,
-    /// What they took when those were last dropped that nobody can ask for again.
+    /// The size of the cache after unreachable entries were last evicted.
     swept: usize,
 }
 
 struct Step {
     words: Vec<Bytes>,
-    /// While these are held, no other items get their places in memory.
+    /// The weak references prevent other items from reusing these memory addresses.
     item: Weak<ViewItem>,
     _before: Option<Weak<ViewItem>>,
 }
 
 impl Wording {
-    /// The messages of a delivery, which leads to the view of the state at `version`. Of a service that is `known` they tell only the turnover,
-    /// where that is all. The receiver joins the parts of a large service.
+    /// Splits an update, which produces the view at `version`, into messages. For a service in
+    /// `known` whose endpoints are the only change, just the endpoint delta is sent. The receiver
+    /// joins the parts of a large service.
     #[must_use]
     pub fn pieces(&self, delivery: &Delivery<ViewItem>, known: Option<&ViewItems>, version: Version) -> Vec<pb::NetworkPiece> {
         let mut put = Vec::new();
@@ -52,7 +55,8 @@ impl Wording {
         cut(delivery.full, delivery.remove.iter().map(Into::into), put.into_iter()).into_iter().map(message).collect()
     }
 
-    /// Others do not wait while something is encoded.
+    /// Appends the encoded item to `put`. The lock is not held during encoding, so other sessions
+    /// do not wait.
     fn say(&self, before: Option<&Arc<ViewItem>>, item: &Arc<ViewItem>, put: &mut Vec<Bytes>) {
         let key = (place(item), before.map(place));
         if let Some(step) = self.steps().known.get(&key) {
@@ -69,7 +73,8 @@ impl Wording {
 }
 
 impl Steps {
-    /// Some items are made for one session, and a node may open one session after the other.
+    /// Inserts an entry, and evicts unreachable entries whenever the size has doubled. Some items
+    /// belong to a single session, and a node may open any number of sessions in a row.
     fn keep(&mut self, key: (usize, Option<usize>), step: Step) {
         self.bytes += step.bytes();
         self.known.insert(key, step);

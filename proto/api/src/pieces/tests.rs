@@ -1,4 +1,4 @@
-//! Nothing is lost, doubled or too large.
+//! Tests that chunking loses nothing, duplicates nothing and respects the size limit.
 
 use super::*;
 use cluster_types::{
@@ -55,10 +55,10 @@ fn one_more_endpoint_is_a_few_bytes_that_all_nodes_share() {
     let (first, second) = (told(Some(&old)), told(Some(&old)));
     assert!(first.len() == 1 && first[0].len() < 100, "{first:?}");
     assert_eq!(first[0].as_ptr(), second[0].as_ptr());
-    assert_eq!(told(None).len(), 3, "whole for who knows nothing of it");
+    assert_eq!(told(None).len(), 3, "a node without a previous view gets the full service");
 }
 
-/// Agents that are older than turnovers read `put` as a list of messages.
+/// Agents that predate endpoint deltas decode `put` as a list of messages.
 #[test]
 fn earlier_agents_read_a_view() {
     #[derive(prost::Message)]

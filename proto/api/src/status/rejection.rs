@@ -1,4 +1,4 @@
-//! Why a change of the replicated state was not applied, as an error for the caller who asked for it.
+//! Converts a rejected state change to an API error.
 
 use cluster_types::Rejection;
 

@@ -1,4 +1,5 @@
-//! Every kind of error survives the way over the wire, and no text makes the headers too large.
+//! Tests that every kind of error survives a round trip, and that no text makes the headers too
+//! large.
 
 use cluster_types::{ObjectKey, Rejection, ServiceId};
 use proptest::prelude::*;
@@ -54,7 +55,7 @@ fn rejections_tell_missing_from_taken_from_changed() {
 }
 
 proptest! {
-    /// Whatever the texts, the headers stay below hyper's 16 KiB.
+    /// The headers stay below hyper's 16 KiB limit for any input.
     #[test]
     fn headers_stay_small(message in "[ü\\n%a]{0,9000}", hint in "[ü ]{0,9000}", fields in proptest::collection::vec("[ü]{0,900}", 0..40)) {
         let fields = fields.into_iter().map(|text| FieldError::new("f", text)).collect();

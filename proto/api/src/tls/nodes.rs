@@ -1,5 +1,7 @@
-//! TLS between any two nodes, for the content that goes from registry to registry. A node is called by its id, which is in its certificate: a host
-//! that was taken over can stand for itself alone.
+//! TLS between any two nodes, for blob transfers between their registries.
+//!
+//! A node is addressed by its id, which is in its certificate, so a compromised host cannot
+//! impersonate another node.
 
 use std::sync::Arc;
 
@@ -8,18 +10,19 @@ use rustls::{ClientConfig, ServerConfig};
 use super::{Current, provider, roots, server};
 use crate::identity::{Credentials, InvalidCredentials};
 
-/// What a node's registry presents, and asks for: other nodes show who they are, and clients need not.
+/// Returns the TLS configuration for a node's registry. Other nodes authenticate with a
+/// certificate, which is optional for other clients.
 ///
 /// # Errors
-/// When the root certificate cannot be used.
+/// Fails if the root certificate is invalid.
 pub fn registry_config(credentials: &Credentials) -> Result<Arc<ServerConfig>, InvalidCredentials> {
     server(credentials, b"http/1.1")
 }
 
-/// How a node calls another one.
+/// Returns the TLS configuration for connecting to another node.
 ///
 /// # Errors
-/// When the root certificate cannot be used.
+/// Fails if the root certificate is invalid.
 pub fn between_nodes(credentials: &Credentials) -> Result<ClientConfig, InvalidCredentials> {
     let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()

@@ -1,5 +1,7 @@
-//! Who is taken for a manager: the holder of a manager's certificate of this cluster, unless the managers have said since that it is one no
-//! longer. So a removed manager can give an agent no work.
+//! Verifies that a server is a current manager.
+//!
+//! The server must have a manager certificate from this cluster, and a newer list of managers must
+//! not exclude it. A removed manager therefore cannot assign work to an agent.
 
 use std::sync::Arc;
 
@@ -10,7 +12,7 @@ use rustls::{CertificateError, DigitallySignedStruct, SignatureScheme};
 
 use crate::identity::{Credentials, Identity};
 
-/// See the module.
+/// A certificate verifier that also checks the latest list of managers.
 #[derive(Debug)]
 pub(super) struct PresentManager {
     pub(super) verifier: Arc<WebPkiServerVerifier>,

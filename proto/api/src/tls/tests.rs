@@ -1,4 +1,5 @@
-//! Real handshakes on loopback: who gets through, who does not, and what a request says of its caller.
+//! Tests with real TLS handshakes on loopback, which check which clients are accepted and how
+//! callers are identified.
 
 use std::sync::Arc;
 
@@ -38,12 +39,12 @@ impl Authority {
         self.credentials_of(node, unit, 1, 4096)
     }
 
-    /// Good until that year.
+    /// Issues credentials that expire in the given year.
     fn credentials_until(&self, node: u128, unit: &str, year: i32) -> Credentials {
         self.credentials_of(node, unit, 1, year)
     }
 
-    /// Made from the state with that index.
+    /// Issues credentials from the state at the given log index.
     fn credentials_from(&self, node: u128, unit: &str, index: u64) -> Credentials {
         self.credentials_of(node, unit, index, 4096)
     }
@@ -64,7 +65,7 @@ impl Authority {
     }
 }
 
-/// Answers `Renew` with the caller that it was told.
+/// A CA service that responds to `Renew` with the authenticated caller.
 struct Echo;
 
 #[tonic::async_trait]
@@ -87,8 +88,8 @@ impl Ca for Echo {
     }
 }
 
-/// 55 has used a newer certificate, 66 was removed, 77 demoted, 88 is newer than this manager's state; the others are what their certificates
-/// say.
+/// Node 55 has used a newer certificate, 66 was removed, 77 was demoted, and 88 is newer than this
+/// manager's state. All other nodes keep the role in their certificate.
 fn standing(node: NodeId, _: Option<&Identity>) -> Standing {
     match node.bits() {
         55 => Standing::Outlived,
@@ -139,7 +140,7 @@ async fn who_was_a_manager_is_taken_for_none_once_that_was_told() {
     assert!(who(&old, &worker).await.is_ok() && who(&new, &worker).await.is_ok());
     worker.know(&KnownManagers { edition: at(50), nodes: [NodeId::from_bits(9)].into() });
     worker.know(&KnownManagers { edition: at(30), nodes: [NodeId::from_bits(1)].into() });
-    assert!(who(&old, &worker).await.is_err(), "an old list does not count");
+    assert!(who(&old, &worker).await.is_err(), "an older list is ignored");
     assert!(who(&new, &worker).await.is_ok(), "its certificate is newer than the list");
 }
 
@@ -151,7 +152,7 @@ async fn a_certificate_that_has_ended_is_taken_for_what_it_is_and_a_managers_is_
         let old = authority.credentials_until(2, unit, 2020);
         assert_eq!(who(&address, &old).await.unwrap(), format!("expired {}", NodeId::from_bits(2)));
         let old = authority.credentials_until(77, unit, 2020);
-        assert_eq!(who(&address, &old).await.unwrap(), format!("expired {}", NodeId::from_bits(77)), "whatever its role is now");
+        assert_eq!(who(&address, &old).await.unwrap(), format!("expired {}", NodeId::from_bits(77)), "the node's current role does not matter");
     }
     for (node, refusal) in [(55, code::DENIED), (66, code::REMOVED), (88, code::NO_LEADER)] {
         let old = authority.credentials_until(node, MANAGER_UNIT, 2020);
@@ -161,8 +162,8 @@ async fn a_certificate_that_has_ended_is_taken_for_what_it_is_and_a_managers_is_
     let mut request = Request::new(RenewRequest::default());
     request.metadata_mut().insert(crate::caller::FORWARDED, "operator".parse().unwrap());
     let seen = client.renew(request).await.unwrap().into_inner().node_id;
-    assert_eq!(seen, format!("expired {}", NodeId::from_bits(5)), "it speaks for nobody else");
-    assert!(who(&address, &other.credentials_until(2, WORKER_UNIT, 2020)).await.is_err(), "of another cluster");
+    assert_eq!(seen, format!("expired {}", NodeId::from_bits(5)), "an expired certificate cannot forward requests");
+    assert!(who(&address, &other.credentials_until(2, WORKER_UNIT, 2020)).await.is_err(), "the certificate is from another cluster");
     let old = serve(&authority.credentials_until(1, MANAGER_UNIT, 2020)).await;
     assert!(who(&old, &authority.credentials(2, WORKER_UNIT)).await.is_err());
 }
@@ -205,13 +206,13 @@ async fn a_manager_may_name_another_caller_and_nobody_else() {
     let seen = |kind: &str, node| Ok(format!("{kind} {}", NodeId::from_bits(node)));
     assert_eq!(ask(5, MANAGER_UNIT, CallerKind::Worker, Some(9)).await, seen("worker", 9));
     assert_eq!(ask(5, WORKER_UNIT, CallerKind::Worker, Some(9)).await, seen("worker", 5));
-    assert_eq!(ask(77, MANAGER_UNIT, CallerKind::Worker, Some(9)).await, seen("worker", 77), "it is a manager no longer");
-    assert_eq!(ask(5, MANAGER_UNIT, CallerKind::Manager, Some(77)).await, seen("worker", 77), "nor is the one that it names");
+    assert_eq!(ask(77, MANAGER_UNIT, CallerKind::Worker, Some(9)).await, seen("worker", 77), "the forwarding node was demoted");
+    assert_eq!(ask(5, MANAGER_UNIT, CallerKind::Manager, Some(77)).await, seen("worker", 77), "the forwarded node was demoted");
     assert_eq!(ask(5, MANAGER_UNIT, CallerKind::Manager, Some(66)).await, Err(code::REMOVED.to_owned()));
     assert_eq!(
         ask(5, MANAGER_UNIT, CallerKind::Operator, Some(66)).await,
         Err(code::REMOVED.to_owned()),
-        "an operator with its credentials"
+        "the operator used a removed manager's credentials"
     );
 }
 

@@ -1,4 +1,5 @@
-//! There and back for networks, for what services, tasks and nodes have of them, and for network views.
+//! Round-trip tests for networks, network views, and the network fields of services, tasks and
+//! nodes.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -21,12 +22,12 @@ pub(super) fn ipv4() -> impl Strategy<Value = Ipv4Addr> {
     any::<u32>().prop_map(Ipv4Addr::from)
 }
 
-/// One that users can write.
+/// Generates a subnet of a size that users may specify.
 fn subnet() -> impl Strategy<Value = Subnet> {
     (ipv4(), 8_u8..=29).prop_map(|(address, prefix)| Subnet::around(address, prefix).unwrap())
 }
 
-/// One of any size, as blocks are.
+/// Generates an address block of any size.
 fn block() -> impl Strategy<Value = Subnet> {
     (ipv4(), 0_u8..=32).prop_map(|(address, prefix)| Subnet::around(address, prefix).unwrap())
 }
@@ -168,9 +169,9 @@ fn what_is_wrong_in_a_view_is_named_by_its_path() {
     let put = |item| refused(pb::NetworkPiece { put: vec![pb::ViewItem { item }.encode_to_vec().into()], ..Default::default() });
     assert_eq!(put(None), "put[0].item: is missing");
     let peer = pb::PeerView { node: "0".repeat(25), underlay: "10.0.0.1".into(), blocks: vec!["10.0.0.1/8".into()], ..Default::default() };
-    assert_eq!(put(Some(pb::view_item::Item::Peer(peer))), "put[0].peer.blocks: `10.0.0.1/8` is no subnet");
+    assert_eq!(put(Some(pb::view_item::Item::Peer(peer))), "put[0].peer.blocks: `10.0.0.1/8` is not a valid subnet");
     let remove = vec![pb::ViewKey { key: Some(pb::view_key::Key::Service("x".into())) }];
-    assert!(refused(pb::NetworkPiece { remove, ..Default::default() }).starts_with("remove[0].service: `x` is not an id"));
+    assert!(refused(pb::NetworkPiece { remove, ..Default::default() }).starts_with("remove[0].service: `x` is not a valid id"));
 }
 
 #[test]
@@ -179,5 +180,5 @@ fn what_is_wrong_in_a_network_is_named_by_its_path() {
     let FieldError { field, reason } = refused(pb::NetworkSpec { subnet: "10.0.0.1/20".into(), ..Default::default() });
     assert!(field == "subnet" && reason.contains("10.0.0.1/20"), "{field}: {reason}");
     let pool = NetworkPool::try_from(pb::NetworkPool { pool: "10.0.0.0/8".into(), network_prefix: 300, data_port: 1 });
-    assert_eq!(pool.unwrap_err().to_string(), "network_prefix: 300 is no prefix");
+    assert_eq!(pool.unwrap_err().to_string(), "network_prefix: 300 is not a valid prefix length");
 }

@@ -1,4 +1,4 @@
-//! Random values of what services ask for beyond the container: modes, updates, health, placement, jobs.
+//! Proptest strategies for service modes, updates, health checks, placement and jobs.
 
 use cluster_types::{
     Affinity, AffinityTarget, Author, DrainSpec, FailureAction, GenericGrant, GenericPool, HealthSpec, HealthState, HealthTest, JobRun,
