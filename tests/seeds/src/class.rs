@@ -1,17 +1,18 @@
-//! A simulator's classes of faults: an enum whose variants have words, for tables.
+//! A macro that declares a simulator's fault classes and their display names.
 
-/// Declares the classes of a simulator as `Class`, and `Fired`, how often each did something.
+/// Declares the enum `Class` of a simulator's fault classes, and the type `Fired`, which counts how
+/// often each took effect.
 #[macro_export]
 macro_rules! classes {
     ($($(#[$text:meta])* $name:ident => $word:literal,)+) => {
-        /// A class of faults. Each must do something in a run of many seeds.
+        /// A class of faults. Each class must take effect at least once in a run of many seeds.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub(crate) enum Class {
             $($(#[$text])* $name,)+
         }
 
         impl Class {
-            /// All of them in words, as tables have them.
+            /// The display names of all classes.
             pub(crate) const WORDS: &[&str] = &[$($word),+];
 
             pub(crate) fn word(self) -> &'static str {
@@ -19,7 +20,7 @@ macro_rules! classes {
             }
         }
 
-        /// How often each class of faults did something.
+        /// The number of times that each fault class took effect.
         pub(crate) type Fired = [u64; Class::WORDS.len()];
     };
 }

@@ -1,6 +1,7 @@
-//! The command of a simulator: lives many seeds, and prints what came of them. The exit code is 1 when anything did not hold.
+//! The command line of a simulator, which runs many seeds and prints a summary. The exit code is 1
+//! if any check failed.
 
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "that is what it is for")]
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "this module prints the command's output")]
 
 use std::process::ExitCode;
 use std::time::Instant;
@@ -8,7 +9,7 @@ use std::time::Instant;
 use crate::many::many;
 use crate::{Config, Report, Simulator};
 
-/// So many seeds must have seen every class of faults.
+/// A run of at least this many seeds must trigger every fault class.
 const ALL_FIRE: u64 = 50;
 
 #[derive(Default)]
@@ -16,14 +17,14 @@ struct Arguments {
     seeds: u64,
     start: u64,
     config: Config,
-    /// Lives each seed twice and compares.
+    /// Whether to run each seed twice and compare the traces.
     twice: bool,
     #[cfg(feature = "bugs")]
     bug: Option<cluster_types::bug::Bug>,
 }
 
 impl Simulator {
-    /// Does what the command line says.
+    /// Parses the command line and runs the simulator.
     #[must_use]
     pub fn command(&self) -> ExitCode {
         let Some(arguments) = self.arguments(std::env::args().skip(1)) else {
@@ -60,19 +61,20 @@ impl Simulator {
         Some(arguments)
     }
 
-    /// Only what the usage names: each simulator has options that another has not.
+    /// Accepts only the options in the usage message, because each simulator supports different
+    /// ones.
     fn takes(&self, word: &str) -> bool {
         self.usage.split(['[', ']', ' ']).any(|known| known == word)
     }
 
-    /// Lives a seed, and says at once what did not hold, or when a second life differs.
+    /// Runs a seed, and immediately prints a violation or a difference between two runs.
     fn show(&self, seed: u64, arguments: &Arguments) -> Report {
         #[cfg(feature = "bugs")]
         cluster_types::bug::plant(arguments.bug);
         let live = || (self.run)(seed, arguments.config);
         let report = live();
         if arguments.twice && live().trace.hash() != report.trace.hash() {
-            println!("seed {seed} has another trace the second time");
+            println!("seed {seed} produced a different trace on the second run");
         }
         if report.violation.is_some() {
             println!("{report}\n");

@@ -1,34 +1,36 @@
-//! Planted bugs: most must be found within a fixed number of seeds, or a simulation proves little.
+//! Checks that a simulator finds most planted bugs within a fixed number of seeds. Otherwise its
+//! passing runs would prove little.
 
-#![expect(clippy::print_stdout, reason = "the table is for who reads the test's output")]
+#![expect(clippy::print_stdout, reason = "the results are part of the test's output")]
 
 use std::sync::{Mutex, PoisonError};
 
 use cluster_types::bug::{Bug, plant};
 
-use crate::many::share;
+use crate::many::for_each_parallel;
 use crate::{Config, Simulator};
 
-/// The bug of this name.
+/// Returns the bug with this name.
 pub(crate) fn bug(name: &str) -> Option<Bug> {
     Bug::ALL.iter().chain(Bug::LOG).copied().find(|bug| format!("{bug:?}") == name)
 }
 
 impl Simulator {
-    /// Fails unless `least` of the bugs at least are found within so many seeds, of so many seconds each.
-    pub fn hunt(&self, bugs: &[Bug], seeds: u64, seconds: u64, least: usize) {
+    /// Panics unless at least `least` of `bugs` are found within `seeds` seeds of `seconds` virtual
+    /// seconds each.
+    pub fn assert_finds_bugs(&self, bugs: &[Bug], seeds: u64, seconds: u64, least: usize) {
         let missed = Mutex::new(Vec::new());
-        share(bugs.iter(), |bug| match self.find(*bug, seeds, Config { seconds, aloud: false }) {
+        for_each_parallel(bugs.iter(), |bug| match self.find(*bug, seeds, Config { seconds, aloud: false }) {
             Some(found) => println!("{bug:?}: {found}"),
             None => missed.lock().unwrap_or_else(PoisonError::into_inner).push(bug),
         });
         let missed = missed.into_inner().unwrap_or_default();
         println!("not found within {seeds} seeds: {missed:?}");
         let found = bugs.len() - missed.len();
-        assert!(found >= least, "{found} of {} bugs were found within {seeds} seeds, not: {missed:?}", bugs.len());
+        assert!(found >= least, "{found} of {} bugs were found within {seeds} seeds; missed: {missed:?}", bugs.len());
     }
 
-    /// The first seed that finds a bug, and finds nothing without it.
+    /// Describes the first seed that has a violation with `bug` planted and none without it.
     fn find(&self, bug: Bug, seeds: u64, config: Config) -> Option<String> {
         (1..=seeds).find_map(|seed| {
             plant(Some(bug));

@@ -1,6 +1,7 @@
-//! What the simulators share: chance by seed, a trace of what happened, reports and tables of many seeds, the command that lives them, and
-//! what a simulator's tests prove. What is simulated, what may go wrong and what must hold is each simulator's own (`cluster-sim`,
-//! `cluster-sim-raft`).
+//! The framework that the simulators share: a seeded random number generator, traces, reports, the
+//! command line and test helpers.
+//!
+//! Each simulator (`cluster-sim`, `cluster-sim-raft`) defines its own model, faults and invariants.
 
 mod chance;
 mod class;
@@ -18,24 +19,24 @@ pub use report::{Report, Violation};
 pub use table::Row;
 pub use trace::Trace;
 
-/// A simulator, as its command and its tests see it.
+/// The description of a simulator, used by its command line and its tests.
 #[derive(Debug, Clone, Copy)]
 pub struct Simulator {
-    /// Its package, which is also its program.
+    /// The package name, which is also the binary's name.
     pub name: &'static str,
-    /// The options that its command takes, for who gives another.
+    /// The options that the command accepts, as shown in its usage message.
     pub usage: &'static str,
-    /// Virtual seconds with faults, unless the command says otherwise.
+    /// The default duration of fault injection, in virtual seconds.
     pub seconds: u64,
-    /// Lives one seed.
+    /// Runs one seed.
     pub run: fn(u64, Config) -> Report,
 }
 
-/// How a seed is lived.
+/// The settings for running a seed.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Config {
-    /// Virtual seconds with faults.
+    /// The duration of fault injection, in virtual seconds.
     pub seconds: u64,
-    /// Whether each line of the trace is printed at once.
+    /// Whether to print each trace line immediately.
     pub aloud: bool,
 }

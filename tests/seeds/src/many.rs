@@ -1,4 +1,4 @@
-//! Many lives at once, one thread for each processor.
+//! Runs many seeds in parallel, with one thread per CPU.
 
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
@@ -6,18 +6,18 @@ use std::sync::{Mutex, PoisonError};
 use crate::report::Report;
 use crate::table::Table;
 
-/// Lives seeds, each as `live` does.
+/// Runs each seed with `live` and aggregates the reports.
 pub(crate) fn many(seeds: Range<u64>, live: impl Fn(u64) -> Report + Sync) -> Table {
     let table = Mutex::new(Table::default());
-    share(seeds, |seed| {
+    for_each_parallel(seeds, |seed| {
         let report = live(seed);
         table.lock().unwrap_or_else(PoisonError::into_inner).add(report);
     });
     table.into_inner().unwrap_or_default()
 }
 
-/// Each thread takes one after the other, until there is none left.
-pub(crate) fn share<T>(items: impl Iterator<Item = T> + Send, work: impl Fn(T) + Sync) {
+/// Calls `work` on every item, from a pool of threads.
+pub(crate) fn for_each_parallel<T>(items: impl Iterator<Item = T> + Send, work: impl Fn(T) + Sync) {
     let items = Mutex::new(items);
     let next = || items.lock().ok()?.next();
     let worker = || {

@@ -1,41 +1,41 @@
-//! What came of one seed.
+//! The result of running one seed.
 
 use std::fmt;
 
 use crate::table::Row;
 use crate::trace::Trace;
 
-/// An invariant that does not hold.
+/// A violation of an invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// Which, such as `I8`.
+    /// The name of the invariant, such as `slots`.
     pub invariant: &'static str,
-    /// What was seen.
+    /// A description of the observed state.
     pub text: String,
 }
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} does not hold: {}", self.invariant, self.text)
+        write!(f, "the invariant `{}` is violated: {}", self.invariant, self.text)
     }
 }
 
-/// See the module.
+/// The statistics, trace and violation of one run.
 #[derive(Debug, Clone)]
 pub struct Report {
     /// The package of the simulator.
     pub simulator: &'static str,
     /// The seed.
     pub seed: u64,
-    /// When it ended, such as `virtual second 8`.
+    /// A description of when the run ended, such as `virtual second 8`.
     pub end: String,
-    /// What the simulator counts.
+    /// The simulator's counters.
     pub rows: Vec<Row>,
-    /// How often each class of faults did something.
+    /// The number of times that each fault class took effect.
     pub faults: Vec<Row>,
-    /// What did not hold.
+    /// The violation, if any.
     pub violation: Option<Violation>,
-    /// What happened.
+    /// The trace of the run.
     pub trace: Trace,
 }
 

@@ -1,10 +1,10 @@
-//! What came of many seeds.
+//! The summary table of many seeds.
 
 use std::fmt;
 
 use crate::report::Report;
 
-/// A number of one seed or of many, and how those of many become one.
+/// A named counter, with the function that aggregates it across seeds.
 #[derive(Debug, Clone, Copy)]
 pub struct Row {
     word: &'static str,
@@ -14,43 +14,43 @@ pub struct Row {
 }
 
 impl Row {
-    /// The sum of all.
+    /// Creates a counter that is summed across seeds.
     #[must_use]
     pub fn sum(word: &'static str, number: u64) -> Self {
         Self { word, number, join: std::ops::Add::add, unit: 1 }
     }
 
-    /// The largest of all.
+    /// Creates a counter whose maximum across seeds is reported.
     #[must_use]
     pub fn most(word: &'static str, number: u64) -> Self {
         Self { join: Ord::max, ..Self::sum(word, number) }
     }
 
-    /// Printed in a larger unit than it is counted in.
+    /// Divides the counter by `unit` when it is printed.
     #[must_use]
     pub fn per(self, unit: u64) -> Self {
         Self { unit, ..self }
     }
 
-    /// One for each class of faults, in their order.
+    /// Creates one row for each fault class, in order.
     #[must_use]
     pub fn faults(words: &[&'static str], fired: &[u64]) -> Vec<Self> {
         words.iter().zip(fired).map(|(word, fired)| Self::sum(word, *fired)).collect()
     }
 }
 
-/// See the module.
+/// The aggregated counters and failures of many seeds.
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     seeds: u64,
     rows: Vec<Row>,
     faults: Vec<Row>,
-    /// Those with a violation.
+    /// The reports that have a violation.
     pub(crate) failed: Vec<Report>,
 }
 
 impl Table {
-    /// Adds a seed.
+    /// Adds the report of one seed.
     pub(crate) fn add(&mut self, report: Report) {
         self.seeds += 1;
         join(&mut self.rows, &report.rows);
@@ -61,7 +61,7 @@ impl Table {
         }
     }
 
-    /// The classes of faults that never did anything.
+    /// Returns the fault classes that never took effect.
     pub(crate) fn silent(&self) -> Vec<&'static str> {
         self.faults.iter().filter(|row| row.number == 0).map(|row| row.word).collect()
     }

@@ -1,12 +1,12 @@
-//! What happened: a hash over all of it, and the last lines for a reader.
+//! The trace of a run: a hash of everything that happened, and the most recent log lines.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Lines that a report of a violation shows.
+/// The number of lines that the report of a violation shows.
 const LINES: usize = 40;
 
-/// See the module.
+/// A running hash and a buffer of recent lines.
 #[derive(Debug, Clone)]
 pub struct Trace {
     hash: u64,
@@ -15,19 +15,20 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// One that prints each line at once, for a reader who repeats a seed, if `aloud`.
+    /// Creates a trace. If `aloud` is set, each line is also printed immediately, which helps when
+    /// replaying a seed.
     #[must_use]
     pub fn new(aloud: bool) -> Self {
         Self { hash: 0xcbf2_9ce4_8422_2325, lines: VecDeque::new(), aloud }
     }
 
-    /// A number that is part of what happened, though no line tells of it.
+    /// Adds a number to the hash without logging a line.
     pub fn mix(&mut self, word: u64) {
         self.hash = (self.hash ^ word).wrapping_mul(0x0000_0100_0000_01b3);
         self.hash ^= self.hash >> 29;
     }
 
-    /// A line, at a virtual time.
+    /// Logs a line at the virtual time `now`.
     pub fn say(&mut self, now: Duration, text: &str) {
         for chunk in text.as_bytes().chunks(8) {
             self.mix(chunk.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)));
@@ -42,19 +43,19 @@ impl Trace {
         }
     }
 
-    /// Over all that happened.
+    /// Returns the hash of everything recorded so far.
     #[must_use]
     pub fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// The last ones.
+    /// Returns the most recent lines.
     pub(crate) fn lines(&self) -> impl Iterator<Item = &String> {
         self.lines.iter()
     }
 }
 
-#[expect(clippy::print_stderr, reason = "asked for by who repeats a seed")]
+#[expect(clippy::print_stderr, reason = "the user requested this output with --trace")]
 fn tell(line: &str) {
     eprintln!("{line}");
 }

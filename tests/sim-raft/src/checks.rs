@@ -1,11 +1,14 @@
-//! What must hold whatever happens.
+//! The invariants that must hold under all faults.
 //!
-//! - I1: what was acknowledged is durable on a quorum and stays for ever: nobody applies another entry at its index.
-//! - I2: a read that the leader has confirmed sees what was acknowledged before it began.
-//! - I3: versions of an object only go up.
-//! - I5: the same state at the same index.
-//! - A manager remembers how it voted.
-//! - At most one leader of a term is ready: has applied an entry of its own term.
+//! - `durability`: an acknowledged entry is durable on a quorum, and no manager applies another
+//!   entry at its index.
+//! - `linearizability`: a read that the leader confirms sees every write acknowledged before the
+//!   read began.
+//! - `versions`: an object's version only increases.
+//! - `replicas`: all managers have the same state at the same index.
+//! - `votes`: a manager's vote survives a restart.
+//! - `leaders`: at most one leader per term is ready, which means that it has applied an entry of
+//!   its own term.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,40 +16,40 @@ use cluster_raft::Leadership;
 use cluster_raft::types::{LogId, Vote};
 use cluster_types::{EventKind, ObjectKey, RequestId, Version};
 
-/// Sets of voters; an entry needs a majority of each.
+/// The voter sets of a possibly joint configuration. An entry needs a majority of each.
 pub(crate) type Quorums = Vec<BTreeSet<u64>>;
 
-/// What a manager applied.
+/// An entry that a manager applied, with its effects.
 pub(crate) struct Seen {
     pub(crate) id: LogId,
     pub(crate) request: Option<RequestId>,
-    /// From this entry on.
+    /// The new voter sets, if the entry changes the membership.
     pub(crate) quorums: Option<Quorums>,
-    /// Of the state after it; not after each.
+    /// The hash of the state after the entry. It is computed only for some entries.
     pub(crate) hash: Option<u64>,
     pub(crate) events: Vec<(ObjectKey, Version, EventKind)>,
 }
 
-/// What does not hold, and how.
+/// The result of a check. The error has the invariant's name and a description.
 pub(crate) type Found = Result<(), (&'static str, String)>;
 
-/// See the module.
+/// The history that the invariant checks need.
 #[derive(Default)]
 pub(crate) struct Checks {
-    /// The log as it was applied first.
+    /// The log as it was first applied.
     log: BTreeMap<u64, (LogId, Option<RequestId>)>,
     /// The state's hash after each index.
     hashes: BTreeMap<u64, u64>,
-    /// How far each manager is.
+    /// The last index that each manager has applied.
     applied: BTreeMap<u64, u64>,
     versions: BTreeMap<(u64, ObjectKey), Version>,
     ready: BTreeMap<u64, u64>,
     elected: BTreeMap<u64, BTreeSet<u64>>,
-    /// By the index from which on they count.
+    /// The voter sets, by the index from which they apply.
     quorums: BTreeMap<u64, Quorums>,
-    /// The newest vote that each manager has given to another.
+    /// The newest vote that each manager has granted to another.
     votes: BTreeMap<u64, Vote>,
-    /// Largest index that was acknowledged.
+    /// The highest index that was acknowledged to a client.
     pub(crate) acknowledged: u64,
 }
 
@@ -55,7 +58,7 @@ impl Checks {
         let (id, index) = (seen.id, seen.id.index);
         let known = *self.log.entry(index).or_insert((id, seen.request));
         if known != (id, seen.request) {
-            return Err(("I1", format!("manager {manager} applies {id} at {index}, where {} was applied before", known.0)));
+            return Err(("durability", format!("manager {manager} applies {id} at {index}, where {} was applied before", known.0)));
         }
         self.applied.insert(manager, index);
         self.quorums.extend(seen.quorums.map(|quorums| (index, quorums)));
@@ -63,7 +66,7 @@ impl Checks {
         seen.events.iter().try_for_each(|(key, version, kind)| self.version(manager, *key, *version, *kind))
     }
 
-    /// A manager begins with a snapshot, or nothing.
+    /// Records that a manager restored its state from a snapshot, or started empty.
     pub(crate) fn restored(&mut self, manager: u64, upto: Option<LogId>, hash: u64) -> Found {
         self.versions.retain(|(of, _), _| *of != manager);
         let Some(id) = upto else {
@@ -73,13 +76,13 @@ impl Checks {
         self.applied.insert(manager, id.index);
         match self.log.get(&id.index) {
             Some((known, _)) if *known == id => self.state_at(manager, id.index, hash),
-            known => Err(("I1", format!("manager {manager} has a snapshot up to {id}, where {known:?} was applied"))),
+            known => Err(("durability", format!("manager {manager} has a snapshot up to {id}, where {known:?} was applied"))),
         }
     }
 
     fn state_at(&mut self, manager: u64, index: u64, hash: u64) -> Found {
         let known = *self.hashes.entry(index).or_insert(hash);
-        if known == hash { Ok(()) } else { Err(("I5", format!("manager {manager} has another state at {index}: {hash:x}, not {known:x}"))) }
+        if known == hash { Ok(()) } else { Err(("replicas", format!("manager {manager} has another state at {index}: {hash:x}, not {known:x}"))) }
     }
 
     fn version(&mut self, manager: u64, key: ObjectKey, version: Version, kind: EventKind) -> Found {
@@ -88,7 +91,7 @@ impl Checks {
             return Ok(());
         }
         match self.versions.insert((manager, key), version) {
-            Some(before) if before >= version => Err(("I3", format!("manager {manager}: {key:?} goes from {before:?} to {version:?}"))),
+            Some(before) if before >= version => Err(("versions", format!("manager {manager}: {key:?} goes from {before:?} to {version:?}"))),
             _ => Ok(()),
         }
     }
@@ -104,13 +107,14 @@ impl Checks {
         if other == manager { Ok(()) } else { Err(("leaders", format!("managers {other} and {manager} both lead in term {}", now.term))) }
     }
 
-    /// Those by which an entry may have been committed: of its index or any later one, for a leader goes by the newest that it has.
+    /// Returns the configurations under which the entry at `index` may have been committed. These
+    /// include later ones, because a leader uses the newest configuration in its log.
     pub(crate) fn quorums(&self, index: u64) -> impl Iterator<Item = &Quorums> {
         let from = self.quorums.range(..=index).next_back().map_or(0, |(from, _)| *from);
         self.quorums.range(from..).map(|(_, quorums)| quorums)
     }
 
-    /// A manager gave another its vote.
+    /// Records that a manager granted its vote to another.
     pub(crate) fn voted(&mut self, manager: u64, vote: Vote) {
         let newest = self.votes.entry(manager).or_insert(vote);
         if *newest < vote {
@@ -118,7 +122,8 @@ impl Checks {
         }
     }
 
-    /// A manager starts with this vote on its disk.
+    /// Checks that the vote on a starting manager's disk is not older than the last one that it
+    /// granted.
     pub(crate) fn remembers(&self, manager: u64, vote: Option<Vote>) -> Found {
         match self.votes.get(&manager) {
             Some(given) if vote.is_none_or(|vote| vote < *given) => {
@@ -128,7 +133,8 @@ impl Checks {
         }
     }
 
-    /// Terms in which more than one manager was elected. openraft allows it; at most one of them is ever ready.
+    /// Returns the number of terms in which more than one manager was elected. openraft allows
+    /// this, but at most one of them ever becomes ready.
     pub(crate) fn shared_terms(&self) -> u64 {
         self.elected.values().filter(|leaders| leaders.len() > 1).count() as u64
     }
@@ -137,22 +143,22 @@ impl Checks {
         self.elected.len() as u64
     }
 
-    /// A client was told so.
+    /// Checks that the entry `id`, which was acknowledged to a client, holds its request.
     pub(crate) fn acknowledged(&mut self, id: LogId, request: RequestId) -> Found {
         self.acknowledged = self.acknowledged.max(id.index);
         match self.log.get(&id.index) {
             Some((known, Some(of))) if *known == id && *of == request => Ok(()),
-            known => Err(("I1", format!("a client was told that its request {request} is {id}, where {known:?} was applied"))),
+            known => Err(("durability", format!("a client was told that its request {request} is {id}, where {known:?} was applied"))),
         }
     }
 
-    /// A manager confirmed a read.
+    /// Checks that a confirmed read sees all previously acknowledged writes.
     pub(crate) fn read(&self, manager: u64, acknowledged_before: u64) -> Found {
         let applied = self.index_of(manager);
         if applied >= acknowledged_before {
             return Ok(());
         }
-        Err(("I2", format!("a read at manager {manager} sees {applied}, and {acknowledged_before} was acknowledged before it")))
+        Err(("linearizability", format!("a read at manager {manager} sees {applied}, and {acknowledged_before} was acknowledged before it")))
     }
 
     pub(crate) fn index_of(&self, manager: u64) -> u64 {

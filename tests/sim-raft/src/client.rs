@@ -1,4 +1,5 @@
-//! Clients: each wants one thing after another of the managers, and asks again with the same key when it hears nothing.
+//! Simulated clients, which send one request at a time and retry with the same idempotency key
+//! after a timeout.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,14 +17,13 @@ use crate::members;
 use crate::platform::{now, sleep, within};
 use crate::world::World;
 
-/// Services that there may be at once.
+/// The maximum number of services.
 const SERVICES: u64 = 8;
-/// How often a client asks for the same.
+/// The maximum number of attempts for one request.
 const TRIES: u32 = 20;
-/// An hour, in milliseconds.
 const HOUR: u64 = 3_600_000;
 
-/// Lives until the weather is fair.
+/// Sends random reads and writes until fault injection ends.
 pub(crate) async fn live(world: Arc<World>) {
     loop {
         let pause = world.chance(|chance| chance.millis(1..=150));
@@ -39,7 +39,7 @@ pub(crate) async fn live(world: Arc<World>) {
     }
 }
 
-/// One request, asked until it is done or the client gives up. Gives whether it is done.
+/// Sends one write, with retries. Returns whether it was acknowledged.
 pub(crate) async fn write(world: &World) -> bool {
     let Some((_, process)) = any(world) else { return false };
     let view = process.publisher.view();
@@ -62,7 +62,7 @@ pub(crate) async fn write(world: &World) -> bool {
 
 enum Answer {
     Done,
-    /// Again, and there if it is known where.
+    /// The client should retry, at the given manager if one is known.
     Ask(Option<u64>),
 }
 
@@ -85,7 +85,7 @@ async fn ask(world: &World, named: Option<u64>, command: &Command, request: Requ
     }
 }
 
-/// A read that a manager confirms by asking the others.
+/// Performs a linearizable read, which the manager confirms with a quorum.
 async fn read(world: &World) {
     let Some((raft, process)) = any(world) else { return };
     let before = world.lock().checks.acknowledged;
@@ -103,7 +103,7 @@ fn any(world: &World) -> Option<(crate::manager::Raft, crate::manager::Process)>
     world.running(id)
 }
 
-/// What a client thinks of, in view of what there is, and whether its clock has jumped.
+/// Returns a random entry that suits the current state, and whether the client's clock jumped.
 fn wish(view: &View, chance: &mut Chance) -> (Entry, bool) {
     let name = format!("service-{}", chance.below(SERVICES));
     let change = match view.service_by_name(&name) {
@@ -117,7 +117,7 @@ fn wish(view: &View, chance: &mut Chance) -> (Entry, bool) {
     };
     let jumped = chance.percent(3);
     let millis = u64::try_from(now().as_millis()).unwrap_or_default();
-    // An hour ahead, so that a clock can be behind, too.
+    // The normal time is offset by an hour, so that a jump can also go backward.
     let at = Timestamp(millis + if jumped { chance.below(2 * HOUR) } else { HOUR });
     let entry = Entry { request: chance.id(), at, mode: EntryMode::Atomic, changes: vec![change] };
     (entry, jumped)
@@ -129,7 +129,8 @@ fn spec(name: &str, chance: &mut Chance) -> ServiceSpec {
     spec
 }
 
-/// Another scale, another image, and now and then so many labels that a segment is soon full.
+/// Changes the scale or the image, or occasionally adds a large label so that log segments fill
+/// quickly.
 fn edit(spec: &mut ServiceSpec, chance: &mut Chance) {
     match chance.below(10) {
         0..=4 => spec.mode = ServiceMode::Replicated { replicas: chance.below(50) },

@@ -1,8 +1,8 @@
-//! A disk in memory, of which only what was synced is sure to survive a power cut.
+//! An in-memory disk on which only synced data is guaranteed to survive a power loss.
 //!
-//! A process that is killed leaves what it wrote to the system: the next one reads it, and a power cut may still take it. Names are made
-//! durable by the same call that changes them, but a kill or a cut may come between. A fuse ends the process, or the power, in the middle
-//! of one of the next operations.
+//! The writes of a killed process stay in the page cache: the next process can read them, but a
+//! power loss may still discard them. A call that changes a directory entry also makes it durable,
+//! but a crash can occur in between. A crash can be scheduled for the middle of a future operation.
 
 mod plate;
 
@@ -15,16 +15,16 @@ use cluster_seeds::Chance;
 
 use self::plate::Plate;
 
-/// How a process ends.
+/// How a process crashes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum End {
-    /// The process alone.
+    /// Only the process is killed.
     Kill,
-    /// The machine: what was not synced is gone, or torn.
+    /// The machine loses power. Unsynced data is lost or torn.
     PowerCut,
 }
 
-/// One process's handle on a disk. It fails when that process has ended.
+/// One process's handle to a disk. Its operations fail once that process has crashed.
 #[derive(Debug, Clone)]
 pub(crate) struct SimDisk {
     plate: Arc<Mutex<Plate>>,
@@ -40,44 +40,45 @@ impl SimDisk {
         self.plate.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The handle of the process that starts now.
+    /// Returns the handle for a newly started process.
     pub(crate) fn start(&self) -> Self {
         Self { plate: self.plate.clone(), process: self.plate().process() }
     }
 
-    /// Whether the handle's process runs.
+    /// Returns whether the handle's process is still running.
     pub(crate) fn is_alive(&self) -> bool {
         self.plate().process() == self.process
     }
 
-    /// The keys of the process that runs: none in the first life of a machine, and then one more in every other.
+    /// Returns the encryption keys of the current process. A machine's first process has none, and
+    /// every second restart adds one.
     pub(crate) fn seals(&self) -> Seals {
         let (seals, newest) = (Seals::default(), u8::try_from(self.plate().process().div_ceil(2)).unwrap_or(u8::MAX));
         seals.replace((1..=newest).map(|number| Key::new(number.into(), &[number; 32])), false);
         seals
     }
 
-    /// Ends the process that runs.
+    /// Crashes the current process.
     pub(crate) fn end(&self, how: End) {
         self.plate().end(how);
     }
 
-    /// Ends the process in the middle of the `operation`-th operation from now.
+    /// Schedules a crash for the middle of the `operation`-th operation from now.
     pub(crate) fn light(&self, operation: u32, how: End) {
         self.plate().light(operation, how);
     }
 
-    /// Puts out a fuse.
+    /// Cancels a scheduled crash.
     pub(crate) fn put_out(&self) {
         self.plate().put_out();
     }
 
-    /// What would be left if the power were cut now and nothing survived by luck.
+    /// Returns a copy with only the data that is guaranteed to survive a power loss now.
     pub(crate) fn durable(&self) -> Self {
         Self { plate: Arc::new(Mutex::new(self.plate().durable())), process: 0 }
     }
 
-    /// Bytes that power cuts took.
+    /// Returns the number of bytes lost to power failures.
     pub(crate) fn lost_bytes(&self) -> u64 {
         self.plate().lost_bytes()
     }

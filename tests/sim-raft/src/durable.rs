@@ -1,4 +1,4 @@
-//! Whether an entry would be there after a power cut.
+//! Checks whether a log entry would survive a power loss.
 
 use std::sync::Arc;
 
@@ -9,7 +9,8 @@ use cluster_raft::types::LogId;
 
 use crate::disk::SimDisk;
 
-/// Whether what is durable on a disk has the entry, in the log or in the snapshot. The product's recovery reads it.
+/// Returns whether the disk's durable data contains the entry, in the log or in a snapshot. The
+/// data is read with the real recovery code.
 pub(crate) fn holds(disk: &SimDisk, id: LogId) -> bool {
     let (durable, seals) = (disk.durable(), disk.seals());
     let in_log = recover(&durable, &seals).is_ok_and(|log| log.contents.range(&(id.index..=id.index)).any(|entry| entry.log_id == id));

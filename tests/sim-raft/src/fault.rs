@@ -1,31 +1,31 @@
-//! The classes of faults.
+//! The fault classes of the Raft simulator.
 
 cluster_seeds::classes! {
     Loss => "messages lost",
-    /// Messages are late, and so out of order.
+    /// Messages are delayed, and therefore reordered.
     Delay => "messages late",
     Duplicate => "messages doubled",
-    /// One manager no longer hears another.
+    /// Messages from one manager to another are dropped.
     OneWayCut => "one-way cuts",
-    /// Some managers and the others hear nothing of each other.
+    /// Some managers are isolated from the rest.
     Partition => "partitions",
     LeaderKill => "leaders killed",
     Kill => "managers killed",
     PowerCut => "power cuts",
     /// All machines lose power.
     Blackout => "blackouts",
-    /// A process is killed in the middle of what it does on the disk.
+    /// A process is killed during a disk operation.
     KillInWrite => "kills in a write",
-    /// A machine loses power in the middle of what it does on the disk.
+    /// A machine loses power during a disk operation.
     PowerCutInWrite => "power cuts in a write",
-    /// Syncs take long.
+    /// Syncs are slow.
     SlowDisk => "slow disks",
     Transfer => "leaders asked to go",
     /// A proposer's clock jumps.
     ClockJump => "clock jumps",
     Snapshot => "snapshots installed",
-    /// A machine gets a seat and a vote.
+    /// A machine is added as a voter.
     Joined => "managers added",
-    /// A manager loses its seat, and its disk.
+    /// A manager is removed from the group, and its disk is erased.
     Removed => "managers removed",
 }

@@ -1,4 +1,4 @@
-//! What goes wrong, when, and for how long.
+//! Fault injection: which faults occur, when, and for how long.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use crate::platform::{sleep, spawn};
 use crate::world::World;
 use crate::{manager, members};
 
-/// Makes faults until the weather is fair.
+/// Injects random faults until fault injection ends.
 pub(crate) async fn live(world: Arc<World>) {
     loop {
-        // Often one fault comes on top of another, and sometimes all is well for a while.
+        // Short pauses make faults overlap, and long ones let the group recover.
         let pause = world.chance(|chance| if chance.percent(50) { chance.millis(1..=300) } else { chance.millis(300..=4_000) });
         sleep(pause).await;
         if world.lock().weather.is_fair {
@@ -41,7 +41,7 @@ fn fault(world: &Arc<World>) {
     }
 }
 
-/// Undoes a fault after a while, unless all faults have ended by then.
+/// Undoes a fault after a random time, unless all faults have ended by then.
 fn later(world: &Arc<World>, most: u64, undo: impl FnOnce(&Arc<World>) + Send + 'static) {
     let world = world.clone();
     let span = world.chance(|chance| chance.millis(100..=most));
@@ -66,7 +66,7 @@ fn storm(world: &Arc<World>) {
 }
 
 fn later_storm(world: &Arc<World>, kind: u64) {
-    // The weather is locked by who calls: the task begins after.
+    // The caller holds the world's lock, so the delay is drawn inside the task.
     let world = world.clone();
     spawn(async move {
         let span = world.chance(|chance| chance.millis(300..=5_000));
@@ -80,7 +80,7 @@ fn later_storm(world: &Arc<World>, kind: u64) {
     });
 }
 
-/// One manager no longer hears another, or any, or is no longer heard.
+/// Drops a manager's incoming or outgoing messages, for one peer or for all.
 fn cut(world: &Arc<World>, manager: u64) {
     let others = others(world, manager);
     let one = world.chance(|chance| if chance.percent(50) { chance.pick(&others).map(|other| vec![other]) } else { None });
@@ -89,7 +89,7 @@ fn cut(world: &Arc<World>, manager: u64) {
     cut_ways(world, Class::OneWayCut, ways, 5_000);
 }
 
-/// Some managers and the others hear nothing of each other.
+/// Isolates a random set of managers from the rest, in both directions.
 fn partition(world: &Arc<World>, manager: u64) {
     let others = others(world, manager);
     let mut inside = vec![manager];
@@ -149,7 +149,8 @@ fn transfer(world: &Arc<World>) {
     });
 }
 
-/// Starts again, after a while, what has ended; and looks whether what runs is well.
+/// Restarts a crashed manager after a random delay, and checks that a running manager's Raft has
+/// not stopped.
 pub(crate) async fn keep(world: Arc<World>, id: u64) {
     loop {
         sleep(Duration::from_millis(10)).await;

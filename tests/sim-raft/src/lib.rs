@@ -1,13 +1,16 @@
-//! The managers' Raft group in one thread and virtual time, with faults by seed: the real openraft with the product's settings, the product's
-//! log, recovery, snapshots and state machine on a simulated disk, and an in-process network in the place of gRPC.
+//! A deterministic simulator of the managers' Raft group, in one thread and in virtual time.
 //!
-//! `cluster-sim` lives whole clusters on a model of Raft; this lives Raft itself. The same seed gives the same life.
+//! It runs the real openraft with the production settings, and the real log, recovery, snapshots
+//! and state machine. The disk is simulated, and an in-process network replaces gRPC. Whereas
+//! `cluster-sim` runs whole clusters on a model of Raft, this crate tests Raft itself. The same
+//! seed always produces the same run.
 //!
-//! - `life`: one seed from its beginning to its end.
-//! - `world`: the machines, the network between them, and what was seen.
-//! - `manager`: one process; `machine`, `network`, `disk`, `platform`: what it is given in the place of the product's.
-//! - `client`, `members`, `faults`, `weather`: what is asked of it, and what is done to it.
-//! - `checks`, `durable`: what must hold.
+//! - `simulation` runs one seed from start to finish.
+//! - `world` holds the machines, the network and the observations.
+//! - `manager` is one process. `machine`, `network`, `disk` and `platform` replace or wrap its
+//!   dependencies.
+//! - `client` and `members` generate the workload. `faults` and `conditions` inject faults.
+//! - `checks` and `durable` verify the invariants.
 
 mod checks;
 mod client;
@@ -26,7 +29,7 @@ mod world;
 
 use cluster_seeds::Simulator;
 
-/// Lives the group.
+/// The Raft simulator.
 pub const SIMULATOR: Simulator = Simulator {
     name: env!("CARGO_PKG_NAME"),
     usage: "[--seeds N] [--start S] [--seconds S] [--trace] [--twice] [--bug NAME, with the feature bugs]",

@@ -1,4 +1,5 @@
-//! One seed: a group begins, lives through faults, and must be well again when they have ended.
+//! Runs one seed: starts a Raft group, injects faults, and checks that the group converges
+//! afterwards.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,14 +13,15 @@ use crate::platform::{now, sleep, spawn};
 use crate::world::World;
 use crate::{client, faults, manager, members};
 
-/// Clients at once.
+/// The number of concurrent clients.
 const CLIENTS: u64 = 4;
-/// Virtual time within which everything must be well after the last fault. The longest: a start that waits for 4 s, a slow sync, elections.
+/// The virtual time within which the group must converge after the last fault. It covers a restart
+/// delay of 4 s, a slow sync and elections.
 const HEALS: Duration = Duration::from_secs(20);
-/// Virtual time between two looks.
+/// The virtual time between checks.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Lives a seed.
+/// Runs one seed and returns its report.
 pub(crate) fn run(seed: u64, config: Config) -> Report {
     let world = World::new(seed, config.aloud);
     let mut runtime = SimRuntime::with_seed(seed);
@@ -37,10 +39,10 @@ pub(crate) fn run(seed: u64, config: Config) -> Report {
             Row::sum("acknowledged writes", inner.acknowledgements),
             Row::sum("confirmed reads", inner.reads),
             Row::sum("terms with a leader", inner.checks.terms()),
-            // openraft allows it.
+            // openraft allows two managers to be elected in one term.
             Row::sum("terms with two elected", inner.checks.shared_terms()),
-            Row::sum("bytes lost to cuts", inner.lost_bytes()),
-            Row::most("longest to heal, ms", healed_in),
+            Row::sum("bytes lost at power-off", inner.lost_bytes()),
+            Row::most("longest recovery, ms", healed_in),
         ],
         faults: Row::faults(Class::WORDS, &inner.fired),
         violation: inner.violation.clone(),
@@ -69,7 +71,7 @@ async fn live(world: Arc<World>, span: Duration) -> (u64, u64) {
     (millis(now()), millis(now() - ends))
 }
 
-/// Waits for the first leader.
+/// Initializes the group and waits for the first leader.
 async fn begin(world: &World) {
     while world.leader().is_none() && world.lock().violation.is_none() {
         if let Some((raft, _)) = world.running(1) {
@@ -82,11 +84,11 @@ async fn begin(world: &World) {
 fn clear_up(world: &World) {
     world.say("the faults end");
     world.lock().weather.clear_up();
-    // A fuse that was lit and has not burnt is a fault to come.
+    // Cancel the crashes that are scheduled but have not occurred yet.
     (1..=world.managers).for_each(|id| world.disk(id).put_out());
 }
 
-/// Waits until a write works and all managers have applied it, and nothing is left to apply.
+/// Waits until a write succeeds and all managers have applied every entry.
 async fn heal(world: &World, deadline: Duration) {
     let mut wrote = false;
     while world.lock().violation.is_none() {
@@ -111,7 +113,8 @@ fn picture(world: &World) -> String {
     format!("applied {applied:?}, acknowledged {}", checks.acknowledged)
 }
 
-/// All run, and the voters have one leader, whom all name, and have applied the same: with what [`crate::checks`] looks at, the same state.
+/// Returns whether all managers are running, and all voters agree on the leader and have applied
+/// the same entries. [`crate::checks`] then guarantees that they have the same state.
 fn is_well(world: &World) -> bool {
     use openraft::async_runtime::WatchReceiver;
     let alive = world.alive();

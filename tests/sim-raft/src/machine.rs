@@ -1,4 +1,4 @@
-//! The product's state machine, and a look at each entry that it applies.
+//! Wraps the real state machine to report each applied entry to the invariant checks.
 
 use std::io;
 use std::sync::Arc;
@@ -17,10 +17,11 @@ use crate::manager::Process;
 use crate::platform::Sim;
 use crate::world::World;
 
-/// The state is compared at every index that this divides, and at all of them in the end: a hash costs as much as a snapshot.
+/// The state is hashed at multiples of this index, and at every index once the faults have ended. A
+/// hash costs as much as a snapshot.
 const HASHED: u64 = 8;
 
-/// See the module.
+/// A state machine whose applied entries are checked.
 pub(crate) struct Watched {
     pub(crate) machine: Machine<Sim>,
     pub(crate) feed: Subscription,
@@ -28,7 +29,7 @@ pub(crate) struct Watched {
     pub(crate) process: Process,
 }
 
-/// The sets of voters of which each needs a majority, when the entry changes them.
+/// Returns the new voter sets if the entry changes the membership.
 fn quorums(entry: &LogEntry) -> Option<Quorums> {
     match &entry.payload {
         EntryPayload::Membership(membership) => Some(membership.get_joint_config().clone()),
@@ -49,7 +50,7 @@ impl Watched {
         while let Some(Some(Feed::Applied(applied))) = self.feed.next().now_or_never() {
             events.extend(applied.events.iter().map(|event| (event.object.key(), event.object.meta().version, event.kind)));
         }
-        // What a process that has ended still does here is no longer part of the world.
+        // Ignore anything that a crashed process still applies.
         if self.process.is_alive() {
             let is_hashed = id.index.is_multiple_of(HASHED) || self.world.lock().weather.is_fair;
             let hash = is_hashed.then(|| self.machine.state().hash());

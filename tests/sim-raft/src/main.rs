@@ -1,4 +1,4 @@
-//! Lives many seeds, and prints what came of them.
+//! Runs the Raft simulator on many seeds and prints a summary.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,5 @@
-//! One manager: the real openraft over the real log, machine and snapshots, on a simulated disk and network.
+//! One manager: the real openraft with the real log, state machine and snapshots, on a simulated
+//! disk and network.
 
 use std::sync::Arc;
 
@@ -21,13 +22,13 @@ use crate::network::Network;
 use crate::platform::{Sim, sleep, spawn};
 use crate::world::World;
 
-/// Bytes of a segment: so small that a log crosses to the next one every few writes.
+/// The size of a log segment. It is small, so that the log starts a new segment every few writes.
 const SEGMENT_BYTES: u64 = 2 << 10;
 
-/// openraft's handle.
+/// The handle to an openraft instance.
 pub(crate) type Raft = openraft::Raft<Types<Sim>, Watched>;
 
-/// One life of a manager, from its start to its end.
+/// One process of a manager, from its start until it crashes.
 #[derive(Clone)]
 pub(crate) struct Process {
     pub(crate) id: u64,
@@ -42,22 +43,22 @@ impl Process {
     }
 }
 
-/// What a start may end in.
+/// The reason that a manager failed to start.
 enum Failed {
-    /// It was ended in the middle.
+    /// The process crashed during startup.
     Ended,
-    /// It does not start, and never will.
+    /// The manager cannot start from the data on its disk.
     Broken(String),
 }
 
-/// Starts a manager from what is on its disk.
+/// Starts a manager from the data on its disk.
 pub(crate) async fn start(world: Arc<World>, id: u64, disk: SimDisk) {
     match open(&world, id, &disk).await {
         Ok((raft, process)) => {
             spawn(follow(world.clone(), process.clone(), raft.clone()));
             world.started(id, raft, process);
         }
-        Err(Failed::Broken(why)) if disk.is_alive() => world.violated("I1", format!("manager {id} does not start: {why}")),
+        Err(Failed::Broken(why)) if disk.is_alive() => world.violated("durability", format!("manager {id} does not start: {why}")),
         Err(Failed::Broken(_) | Failed::Ended) => world.say(&format!("manager {id} ended while it started")),
     }
 }
@@ -85,15 +86,16 @@ async fn open(world: &Arc<World>, id: u64, disk: &SimDisk) -> Result<(Raft, Proc
     if process.is_alive() { Ok((raft, process)) } else { Err(Failed::Ended) }
 }
 
-/// What was written before the newest key came is written anew, as the product does it beside Raft.
+/// Re-encrypts older data with the newest key, as a real manager does in the background.
 async fn renew(log: LogStore<Sim>, snapshots: Arc<Snapshots>) {
-    // An error means that the process has ended.
+    // An error means that the process has crashed.
     if snapshots.renew().is_ok() {
         drop(log.renew().await);
     }
 }
 
-/// The log's writer: as the product's thread, and between taking a batch and writing it passes what the disk takes.
+/// Runs the log writer like the real writer thread, with the disk's sync time between gathering a
+/// batch and writing it.
 async fn write(world: Arc<World>, process: Process, mut writer: Writer<Sim>, mut queue: UnboundedReceiver<Job<Sim>>) {
     while let Some(first) = queue.recv().await {
         let mut batch = vec![first];
@@ -112,13 +114,13 @@ async fn write(world: Arc<World>, process: Process, mut writer: Writer<Sim>, mut
     }
 }
 
-/// Makes a new group.
+/// Initializes a new Raft group.
 pub(crate) async fn begin(raft: &Raft, managers: u64) {
-    // An error means that it ended in the middle; the group begins with another try then.
+    // An error means that the process crashed meanwhile. The caller then retries.
     let _ = raft.initialize(members::first(managers)).await;
 }
 
-/// Tells the world who this manager says leads, until it ends.
+/// Reports this manager's view of leadership to the checks, until it crashes.
 async fn follow(world: Arc<World>, process: Process, raft: Raft) {
     let mut server = raft.server_metrics();
     let mut data = raft.data_metrics();

@@ -1,5 +1,7 @@
-//! An operator who changes the group: gives a machine a seat, first without a vote, and takes seats away. A machine that lost its seat begins
-//! anew, with an empty disk and another Raft id, as the product's do.
+//! A simulated operator that changes the Raft membership by adding machines, first as learners, and
+//! removing them.
+//!
+//! As in a real cluster, a removed machine starts again with an empty disk and a new Raft id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,12 +16,12 @@ use crate::manager::Raft;
 use crate::platform::{sleep, within};
 use crate::world::World;
 
-/// How long a change may take.
+/// The timeout of a membership change.
 const CHANGE: Duration = Duration::from_secs(10);
-/// So many voters stay.
+/// The minimum number of voters.
 const VOTERS: usize = 2;
 
-/// Makes changes until the weather is fair.
+/// Makes random membership changes until fault injection ends.
 pub(crate) async fn live(world: Arc<World>) {
     loop {
         let pause = world.chance(|chance| chance.millis(100..=5_000));
@@ -29,7 +31,8 @@ pub(crate) async fn live(world: Arc<World>) {
         }
         let Some((raft, leader)) = world.leader() else { continue };
         let voters = voters(&raft);
-        // As in the product, a leader whose own removal is half done hands over before anything else.
+        // As in a real cluster, a leader whose own removal is in progress first transfers
+        // leadership.
         if !staying(&raft).contains(&leader.id) {
             hand_over(&world, &raft, leader.id).await;
             continue;
@@ -39,7 +42,7 @@ pub(crate) async fn live(world: Arc<World>) {
         match seated {
             Some(id) => seat(&world, &raft, id).await,
             None if voters.len() > VOTERS => {
-                // As in the product, a leader does not take its own seat: another one leads first.
+                // As in a real cluster, a leader never removes itself.
                 let others: Vec<u64> = voters.into_iter().filter(|id| *id != leader.id).collect();
                 if let Some(id) = world.chance(|chance| chance.pick(&others)) {
                     unseat(&world, &raft, id).await;
@@ -50,22 +53,24 @@ pub(crate) async fn live(world: Arc<World>) {
     }
 }
 
-/// Who votes, as a manager knows it.
+/// Returns the voters according to this manager.
 pub(crate) fn voters(raft: &Raft) -> BTreeSet<u64> {
     raft.server_metrics().borrow_watched().membership_config.voter_ids().collect()
 }
 
-/// By whose majorities a manager commits: the newest that it has, committed or not.
+/// Returns the voter sets with which this manager commits: its newest configuration, committed or
+/// not.
 pub(crate) fn quorums(raft: &Raft) -> Quorums {
     raft.server_metrics().borrow_watched().membership_config.membership().get_joint_config().clone()
 }
 
-/// Who votes when a change that is half done is done.
+/// Returns the voters that remain once a membership change in progress has completed.
 fn staying(raft: &Raft) -> BTreeSet<u64> {
     quorums(raft).pop().unwrap_or_default()
 }
 
-/// Asks another voter to lead, as the product does: never the leader itself, and nobody without a vote. Whether there was one.
+/// Asks another voter to become the leader, as a real manager does. Returns whether the transfer
+/// was started.
 pub(crate) async fn hand_over(world: &World, raft: &Raft, leader: u64) -> bool {
     let heirs: Vec<u64> = staying(raft).into_iter().filter(|id| *id != leader).collect();
     let Some(heir) = world.chance(|chance| chance.pick(&heirs)) else { return false };
@@ -89,19 +94,19 @@ async fn seat(world: &World, raft: &Raft, id: u64) {
 async fn unseat(world: &World, raft: &Raft, id: u64) {
     world.say(&format!("manager {id} is to lose its seat"));
     let removed = within(CHANGE, raft.change_membership(ChangeMembers::RemoveVoters(BTreeSet::from([id])), false)).await;
-    // Without an answer it may still be a member: its disk counts.
+    // After a timeout the manager may still be a member, so its disk must be kept.
     if matches!(removed, Some(Ok(_))) {
         world.renew(id);
         world.fired(Class::Removed);
     }
 }
 
-/// A member as openraft is told of it; nobody reads the address.
+/// Returns a member's openraft description. The address is never used.
 pub(crate) fn node(id: u64) -> BasicNode {
     BasicNode::new(format!("127.0.0.1:{}", 7_000 + id))
 }
 
-/// The first members.
+/// Returns the members of a new group.
 pub(crate) fn first(managers: u64) -> BTreeMap<u64, BasicNode> {
     (1..=managers).map(|id| (id, node(id))).collect()
 }

@@ -1,6 +1,7 @@
-//! Messages between managers: each is its own, so they may be lost, late, doubled and out of order. The product's connections do less harm.
+//! The simulated network between managers. Each message is independent, so messages can be lost,
+//! delayed, duplicated and reordered. That is harsher than real connections.
 //!
-//! A message that is under way is no part of its sender: it arrives though the sender has ended meanwhile.
+//! A message in flight is delivered even if its sender has crashed.
 
 use std::future::Future;
 use std::io;
@@ -25,13 +26,13 @@ use crate::manager::{Process, Raft};
 use crate::platform::{Sim, sleep, spawn, within};
 use crate::world::World;
 
-/// How long a snapshot may take. The product waits for 30 s and more; but there a connection sends again what was lost on the way, and here
-/// a message that is lost stays lost.
+/// The timeout of a snapshot transfer. The real timeout is 30 s or more, but a real connection
+/// retransmits lost data, whereas a lost message here stays lost.
 const SNAPSHOT: Duration = Duration::from_secs(4);
 
 type CallError = RPCError<Types<Sim>>;
 
-/// One manager's way to the others.
+/// Creates one manager's clients for its peers.
 pub(crate) struct Network {
     pub(crate) world: Arc<World>,
     pub(crate) process: Process,
@@ -45,7 +46,7 @@ impl RaftNetworkFactory<Types<Sim>> for Network {
     }
 }
 
-/// The sending end to one peer.
+/// The client for one peer.
 pub(crate) struct Client {
     world: Arc<World>,
     process: Process,
@@ -70,14 +71,15 @@ impl Client {
             let (request, handle, sender) = (request.clone(), handle.clone(), sender.clone());
             spawn(async move {
                 if let Some(answer) = journey.travel(delay, request, handle).await {
-                    // An error means that nobody waits any longer.
+                    // An error means that the caller is no longer waiting.
                     let _ = sender.send(answer);
                 }
             });
         }
         let (id, target) = (self.process.id, self.target);
         let late = Timeout { action, id, target, timeout: deadline };
-        // The sender that is kept here makes a lost message silent.
+        // Keeping a sender alive makes a lost message cause a timeout instead of closing the
+        // channel.
         let answer = within(deadline, answers.recv()).await.flatten();
         drop(sender);
         match answer {
@@ -88,7 +90,7 @@ impl Client {
     }
 }
 
-/// A message and its answer under way.
+/// A request and its response in flight.
 struct Journey {
     world: Arc<World>,
     from: Process,
@@ -96,7 +98,8 @@ struct Journey {
 }
 
 impl Journey {
-    /// The answer; none inside when the other end is known to be down, none at all when nothing is heard.
+    /// Delivers the request and returns the response. Returns `Some(None)` if the peer is known to
+    /// be down, and `None` if no response arrives.
     async fn travel<Q, A, F, Fut>(self, delay: Duration, request: Q, handle: F) -> Option<Option<A>>
     where
         F: FnOnce(Arc<World>, Raft, Process, Q) -> Fut,
@@ -188,7 +191,7 @@ async fn install(
     raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await.ok()
 }
 
-/// Writes what was received, as the product's service does.
+/// Writes a received snapshot to disk, as the real gRPC service does.
 fn keep(process: &Process, bytes: &[u8]) -> io::Result<SnapshotFile> {
     let (mut fresh, temporary) = process.snapshots.temporary()?;
     fresh.append(bytes)?;

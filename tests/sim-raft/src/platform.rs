@@ -1,4 +1,4 @@
-//! What the group runs on here: openraft's simulated runtime, one thread and virtual time.
+//! The platform of the simulation: openraft's simulated runtime, with one thread and virtual time.
 
 use std::future::Future;
 use std::io;
@@ -8,10 +8,10 @@ use cluster_raft::platform::Platform;
 use openraft::AsyncRuntime;
 use openraft_rt_sim::{SimInstant, SimRuntime};
 
-/// Virtual time that work beside the executor takes, in milliseconds.
+/// The virtual time that blocking work takes.
 const BESIDE: u64 = 5;
 
-/// See the module.
+/// The simulated implementation of [`Platform`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Sim;
 
@@ -28,22 +28,22 @@ impl Platform for Sim {
     }
 }
 
-/// Waits in virtual time.
+/// Sleeps in virtual time.
 pub(crate) async fn sleep(span: Duration) {
     SimRuntime::sleep(span).await;
 }
 
-/// Starts a task that nobody waits for.
+/// Spawns a detached task.
 pub(crate) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
     drop(SimRuntime::spawn(task));
 }
 
-/// What comes of `future`, unless that takes longer than `span`.
+/// Returns the output of `future`, or `None` if it takes longer than `span`.
 pub(crate) async fn within<T>(span: Duration, future: impl Future<Output = T> + Send) -> Option<T> {
     SimRuntime::timeout(span, future).await.ok()
 }
 
-/// Virtual time since the start.
+/// Returns the virtual time since the start.
 pub(crate) fn now() -> Duration {
     SimInstant::try_now().map_or(Duration::ZERO, SimInstant::elapsed_since_start)
 }

@@ -1,24 +1,24 @@
-//! How bad the network and the disks are just now.
+//! The network and disk faults that are currently active.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cluster_seeds::Chance;
 
-/// See the module.
+/// The current conditions of the network and the disks.
 #[derive(Debug, Default)]
 pub(crate) struct Weather {
-    /// No further faults come.
+    /// Whether fault injection has ended.
     pub(crate) is_fair: bool,
-    /// Percent of the messages that are lost.
+    /// The percentage of messages that are lost.
     pub(crate) loss: u64,
-    /// Percent of the messages that come twice.
+    /// The percentage of messages that are duplicated.
     pub(crate) doubled: u64,
-    /// How late a message may be, in milliseconds.
+    /// The maximum extra delay of a message, in milliseconds.
     pub(crate) late: u64,
-    /// Ways from one manager to another that are cut, and how often.
+    /// The number of active faults that cut each link from one manager to another.
     cuts: BTreeMap<(u64, u64), u32>,
-    /// The longest time that a sync takes on a manager's disk, in milliseconds.
+    /// The maximum sync time of each slow disk, in milliseconds.
     pub(crate) slow: BTreeMap<u64, u64>,
 }
 
@@ -41,12 +41,12 @@ impl Weather {
         *self = Self { is_fair: true, ..Self::default() };
     }
 
-    /// How long a message is under way.
+    /// Returns a random latency for a message.
     pub(crate) fn delay(&self, chance: &mut Chance) -> Duration {
         chance.micros(100..=2_000) + if self.late > 0 { chance.millis(0..=self.late) } else { Duration::ZERO }
     }
 
-    /// How long a disk takes to sync.
+    /// Returns a random duration for a sync on a manager's disk.
     pub(crate) fn sync_time(&self, manager: u64, chance: &mut Chance) -> Duration {
         match self.slow.get(&manager) {
             Some(most) => chance.millis(20..=*most),

@@ -1,4 +1,5 @@
-//! All managers of one seed, the network and disks between them, and what has been seen of them. Nothing is awaited under its lock.
+//! The world of one seed: all managers, their network and disks, and the observations about them.
+//! Its lock is never held across an await.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,16 +21,18 @@ use crate::weather::Weather;
 
 /// A manager's machine.
 struct Machine {
-    /// Its manager's Raft id: never one that another has had.
+    /// The manager's Raft id, which is never reused.
     id: u64,
     disk: SimDisk,
-    /// Its process; one that has ended stays here until the next.
+    /// The manager's process. A crashed process stays here until the next one starts.
     running: Option<(Raft, Process)>,
     is_starting: bool,
 }
 
-/// See the module. Machines are numbered from 1 on. The first Raft id of each is its number, and each later one so many higher as there are
-/// machines: so a Raft id says which machine it is of.
+/// The shared state of a simulation.
+///
+/// Machines are numbered from 1. A machine's first Raft id is its number, and each later id is
+/// higher by the number of machines, so a Raft id identifies its machine.
 pub(crate) struct World {
     seed: u64,
     settings: Arc<Settings>,
@@ -92,7 +95,7 @@ impl World {
         self.lock().found(Err((invariant, text)));
     }
 
-    /// When each copy of a message arrives.
+    /// Returns the delay of each copy of a message that will be delivered.
     pub(crate) fn send(&self, from: u64, to: u64, action: &RPCTypes) -> Vec<Duration> {
         let inner = &mut *self.lock();
         inner.trace.mix(from << 8 | to);
@@ -115,7 +118,7 @@ impl World {
         delays
     }
 
-    /// When an answer arrives, if it does.
+    /// Returns the delay of a response, or `None` if it is lost.
     pub(crate) fn answer(&self, from: u64, to: u64) -> Option<Duration> {
         let inner = &mut *self.lock();
         if inner.weather.is_cut(self.machine_of(from), self.machine_of(to)) {
@@ -144,17 +147,17 @@ impl World {
         inner.weather.sync_time(self.machine_of(manager), &mut inner.chance)
     }
 
-    /// The number of a manager's machine.
+    /// Returns the number of a manager's machine.
     pub(crate) fn machine_of(&self, id: u64) -> u64 {
         (id - 1) % self.managers + 1
     }
 
-    /// The Raft ids that the machines have now.
+    /// Returns the machines' current Raft ids.
     pub(crate) fn ids(&self) -> Vec<u64> {
         self.lock().machines.iter().map(|machine| machine.id).collect()
     }
 
-    /// A manager has lost its seat: its machine begins anew.
+    /// Resets the machine of a removed manager, with an empty disk and a new Raft id.
     pub(crate) fn renew(&self, id: u64) {
         self.end(id, End::Kill);
         let mut inner = self.lock();
@@ -162,22 +165,23 @@ impl World {
         *machine = Machine { is_starting: machine.is_starting, ..Machine::new(self.seed, id + self.managers) };
     }
 
-    /// The process of a manager's machine, when one runs.
+    /// Returns the process on a manager's machine, if one is running.
     pub(crate) fn running(&self, id: u64) -> Option<(Raft, Process)> {
         self.lock().machine(id).running.clone().filter(|(_, process)| process.is_alive())
     }
 
-    /// The managers that run.
+    /// Returns the running managers.
     pub(crate) fn alive(&self) -> Vec<(Raft, Process)> {
         (1..=self.managers).filter_map(|id| self.running(id)).collect()
     }
 
-    /// The manager that leads, as it says itself.
+    /// Returns a running manager that considers itself the leader.
     pub(crate) fn leader(&self) -> Option<(Raft, Process)> {
         self.alive().into_iter().find(|(raft, _)| raft.is_leader())
     }
 
-    /// The Raft id of a machine's new process, and its handle on the disk, unless one runs or starts.
+    /// Returns the Raft id and disk handle for a machine's new process, or `None` if one is already
+    /// running or starting.
     pub(crate) fn start(&self, id: u64) -> Option<(u64, SimDisk)> {
         let mut inner = self.lock();
         let machine = inner.machine(id);
@@ -194,13 +198,13 @@ impl World {
         let inner = &mut *self.lock();
         inner.trace.say(now(), &format!("manager {id} runs"));
         let machine = inner.machine(id);
-        // It may have lost its seat while it started.
+        // The manager may have been removed while it was starting.
         if machine.id == id {
             machine.running = Some((raft, process));
         }
     }
 
-    /// A start has ended, well or not.
+    /// Records that a start has finished, successfully or not.
     pub(crate) fn start_ended(&self, id: u64) {
         self.lock().machine(id).is_starting = false;
     }
@@ -248,7 +252,7 @@ impl World {
         inner.found(found);
     }
 
-    /// A client was told that its request is done, by a manager that goes by these voters.
+    /// Checks a request that was acknowledged to a client by a manager with the given voter sets.
     pub(crate) fn acknowledged(&self, id: LogId, request: RequestId, voters: &Quorums) {
         let inner = &mut *self.lock();
         inner.acknowledgements += 1;
@@ -256,7 +260,7 @@ impl World {
         inner.found(found);
         if !inner.is_durable(id, voters) {
             inner.found(Err((
-                "I1",
+                "durability",
                 format!(
                     "a client was told that its request is {id}, which is not durable on a majority of the voters: {}",
                     inner.holders(id)
@@ -265,7 +269,7 @@ impl World {
         }
     }
 
-    /// Lets go of all processes: they hold the world, and it holds them.
+    /// Drops all processes, to break the reference cycle between them and the world.
     pub(crate) fn clear(&self) {
         let ended: Vec<_> = self.lock().machines.iter_mut().map(|machine| machine.running.take()).collect();
         drop(ended);
@@ -279,7 +283,8 @@ impl Machine {
 }
 
 impl Inner {
-    /// Whether an entry would survive a power cut of all machines, by `now` or by what it may have been committed under before.
+    /// Returns whether an entry would survive a power loss on all machines, under the configuration
+    /// `now` or any other under which it may have been committed.
     fn is_durable(&self, id: LogId, now: &Quorums) -> bool {
         let mut known = BTreeMap::new();
         let mut holds = |voter: &u64| {
@@ -304,7 +309,8 @@ impl Inner {
         self.fired[class as usize] += 1;
     }
 
-    /// The first violation counts: what follows may come of it.
+    /// Records a check's result. Only the first violation is kept, because later ones may be its
+    /// consequences.
     pub(crate) fn found(&mut self, found: Found) {
         if let Err((invariant, text)) = found
             && self.violation.is_none()
@@ -319,7 +325,8 @@ impl Inner {
     }
 }
 
-/// The product's settings, but for how often snapshots are made: so often that a short life has many.
+/// Returns the production settings, except that snapshots are frequent enough for a short run to
+/// have many.
 fn settings(chance: &mut Chance) -> Arc<Settings> {
     let entries = chance.within(20..=150);
     let product = Timing::default().settings(&ClusterId::from_bits(1)).unwrap_or_default();

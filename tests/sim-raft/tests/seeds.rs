@@ -1,5 +1,8 @@
-//! Some seeds in every run of the tests, the same seed twice, and planted bugs of the log: most must be found, or the simulation proves little.
-//! `tests/run sims` runs them, optimised and with the feature that the bugs need. Many more seeds: the program.
+//! Runs the Raft simulator on a few seeds, checks that it is deterministic, and checks that it
+//! finds most bugs planted in the log.
+//!
+//! `tests/run sims` runs these tests with optimizations and the `bugs` feature. Use the simulator's
+//! binary to run more seeds.
 
 #![cfg(feature = "bugs")]
 
@@ -8,15 +11,15 @@ use cluster_types::bug::Bug;
 
 #[test]
 fn nothing_is_violated_and_every_fault_fires() {
-    SIMULATOR.prove(20, 30);
+    SIMULATOR.assert_invariants(20, 30);
 }
 
 #[test]
-fn the_same_seed_gives_the_same_life() {
-    SIMULATOR.prove_sameness(3, 20);
+fn the_same_seed_gives_the_same_run() {
+    SIMULATOR.assert_deterministic(3, 20);
 }
 
 #[test]
 fn planted_bugs_are_found() {
-    SIMULATOR.hunt(Bug::LOG, 10, 40, 8);
+    SIMULATOR.assert_finds_bugs(Bug::LOG, 10, 40, 8);
 }

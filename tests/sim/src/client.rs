@@ -1,5 +1,5 @@
-//! Clients: they want things of the cluster, one at a time, and ask again when they hear nothing. A request that is asked again has the same
-//! key, so that it is done once.
+//! Simulated clients, which send one request at a time and retry after a timeout. A retry has the
+//! same idempotency key, so the request is applied only once.
 
 mod data;
 mod spec;
@@ -16,50 +16,50 @@ pub(crate) use self::wish::{ImageDeed, ValueDeed, Wish};
 use crate::context::Context;
 use crate::event::Event;
 
-/// How long a client waits for an answer.
+/// How long a client waits for a reply.
 const PATIENCE: u64 = 3_500;
-/// How often it asks before it gives up, while there are faults.
+/// The number of attempts after which a client gives up while faults are being injected.
 const TRIES: u32 = 12;
 
-/// What is asked.
+/// An operation with its idempotency key.
 #[derive(Debug, Clone)]
 pub(crate) struct Request {
     pub(crate) key: RequestId,
     pub(crate) wish: Wish,
 }
 
-/// Who asked, and for the how manieth time.
+/// Identifies the client and the attempt that a request came from.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Origin {
     pub(crate) client: usize,
     pub(crate) attempt: u64,
 }
 
-/// What a client hears.
+/// A manager's reply to a client.
 #[derive(Debug, Clone)]
 pub(crate) enum Answer {
-    /// Done, by the entry at this index.
+    /// The request was applied by the entry at this index.
     Done(u64),
-    /// Volumes have moved, by the entry at this index and with this key.
+    /// The volumes were moved by the entry with this index and key.
     Moved(Option<(u64, RequestId)>),
     Refused(String),
-    /// Perhaps another manager leads.
+    /// The manager is not the leader. It may name the manager that is.
     NotLeading(Option<usize>),
-    /// It may have been done or not.
+    /// The request may or may not have been applied.
     Unknown,
 }
 
-/// See the module.
+/// A simulated client.
 pub(crate) struct Client {
     pub(crate) index: usize,
     managers: usize,
-    /// Counts what it sent, so that late answers are known as such.
+    /// A counter of attempts, used to ignore late replies.
     attempt: u64,
     asks: Option<(Arc<Request>, u32)>,
     named: Option<usize>,
-    /// The manager that moves volumes for it, as long as it waits for that.
+    /// The manager that is moving volumes for this client, while the client waits for the move.
     hangs_on: Option<usize>,
-    /// Whether it has new wishes.
+    /// Whether the client has stopped generating new operations.
     pub(crate) is_idle: bool,
 }
 
@@ -68,12 +68,12 @@ impl Client {
         Self { index, managers, attempt: 0, asks: None, named: None, hangs_on: None, is_idle: false }
     }
 
-    /// Whether it waits for an answer.
+    /// Returns whether a request is outstanding.
     pub(crate) fn waits(&self) -> bool {
         self.asks.is_some()
     }
 
-    /// Its timer is over: for the next wish, or for an answer.
+    /// Handles the client's timer by starting the next operation or retrying the current one.
     pub(crate) fn act(&mut self, attempt: u64, context: &mut Context, wish: impl FnOnce(&mut Context) -> Option<Wish>) {
         if attempt != self.attempt {
             return;
@@ -95,7 +95,7 @@ impl Client {
         self.ask(context);
     }
 
-    /// Has something to ask now, in the place of what chance would make it think of.
+    /// Sends the given operation instead of a random one.
     pub(crate) fn want(&mut self, wish: Wish, context: &mut Context) {
         self.asks = Some((Arc::new(Request { key: context.chance.id(), wish }), 0));
         self.ask(context);
@@ -161,7 +161,7 @@ impl Client {
     }
 }
 
-/// How long a client waits for the end of a move. Some commands are interrupted.
+/// Returns how long a client waits for a volume move. Short times simulate interrupted commands.
 fn patience_for_move(context: &mut Context) -> u64 {
     if context.weather.is_fair || context.chance.percent(70) { 60_000 } else { context.chance.within(100..=8_000) }
 }

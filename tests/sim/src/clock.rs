@@ -1,16 +1,17 @@
-//! Clocks of machines, which may be wrong, and a process's reading of them, which never jumps while it lives.
+//! Simulated wall clocks, which may be wrong, and the monotonic clocks that processes derive from
+//! them.
 
 use std::time::Duration;
 
 use cluster_types::{Moment, Steady, Timestamp};
 
-/// When every simulation begins: some moment after 1970, so that clocks can be set back.
+/// The start time of every simulation. It is long after 1970, so that clocks can be set back.
 const EPOCH: u64 = 1_700_000_000_000;
 
 /// The wall clock of a machine.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct WallClock {
-    /// How wrong it is, in milliseconds.
+    /// The clock's error, in milliseconds.
     pub(crate) offset: i64,
 }
 
@@ -24,17 +25,17 @@ impl WallClock {
     }
 }
 
-/// What a process reads: the product's own clock, on this machine's time.
+/// A process's clock: the real monotonic clock implementation, driven by simulated time.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SlewedClock(Steady);
 
 impl SlewedClock {
-    /// Of a process that starts now.
+    /// Creates the clock of a process that starts now.
     pub(crate) fn new(now: u64, wall: WallClock) -> Self {
         Self(Steady::begin(wall.moment(now)))
     }
 
-    /// Of a process that others told a later time.
+    /// Advances the clock to a later timestamp received from another node.
     pub(crate) fn reach(&mut self, at: Timestamp, now: u64, wall: WallClock) {
         self.0.reach(at, wall.moment(now));
     }

@@ -1,4 +1,5 @@
-//! What all parts of a simulation share: the time, chance, what is to happen, the network, what is watched.
+//! The state that all parts of a simulation share: time, randomness, the event queue, the network
+//! and the invariant checker.
 
 use std::time::Duration;
 
@@ -11,9 +12,9 @@ use crate::invariants::Watch;
 use crate::link::Links;
 use crate::queue::Queue;
 
-/// See the module.
+/// The shared state of a simulation.
 pub(crate) struct Context {
-    /// Virtual milliseconds since the beginning.
+    /// The virtual time, in milliseconds since the start.
     pub(crate) now: u64,
     pub(crate) chance: Chance,
     pub(crate) queue: Queue,
@@ -22,17 +23,17 @@ pub(crate) struct Context {
     pub(crate) trace: Trace,
     pub(crate) weather: Weather,
     pub(crate) watch: Watch,
-    /// How often each class of faults has really done something.
+    /// The number of times that each fault class has taken effect.
     pub(crate) fired: Fired,
 }
 
 impl Context {
-    /// Something happens after so many milliseconds.
+    /// Schedules `event` after `millis` milliseconds.
     pub(crate) fn after(&mut self, millis: u64, event: Event) {
         self.queue.push(self.now + millis, event);
     }
 
-    /// The same, after a time of chance.
+    /// Schedules `event` after a random delay in the given range.
     pub(crate) fn soon(&mut self, millis: std::ops::RangeInclusive<u64>, event: Event) {
         let millis = self.chance.within(millis);
         self.after(millis, event);
@@ -42,7 +43,7 @@ impl Context {
         self.trace.say(Duration::from_millis(self.now), text);
     }
 
-    /// A fault did something.
+    /// Records that a fault took effect.
     pub(crate) fn fired(&mut self, class: Class) {
         self.fired[class as usize] += 1;
         self.trace.mix(class as u64);

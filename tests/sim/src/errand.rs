@@ -1,45 +1,48 @@
-//! Errands: what a leader has a node do, for a client or for itself. A node is summoned over its session and comes over a connection of its own, which
-//! outlives the session and the term. What is sent while the way is cut arrives when it is mended; who is gone without a word is noticed late.
+//! Simulated relay requests, with which a leader makes a node act on a volume.
+//!
+//! The node receives a connect-back request over its session and opens a separate connection, which
+//! outlives the session and the term. Messages sent during a partition arrive once it heals. A peer
+//! that disappears silently is detected only after a timeout.
 
 use std::collections::BTreeMap;
 
 use crate::context::Context;
 use crate::event::Event;
 
-/// Counts all of a simulation.
+/// The id of a relay request, unique within a simulation.
 pub(crate) type Errand = u64;
 
-/// How long a side that hears nothing waits before it takes the other one for gone.
+/// How long one side waits for an unresponsive peer before it closes the connection.
 const SILENCE: std::ops::RangeInclusive<u64> = 5_000..=15_000;
-/// After which the kernel sends again what was not heard.
+/// The delay before the kernel retransmits a lost message.
 const AGAIN: std::ops::RangeInclusive<u64> = 200..=1_500;
 
-/// What is to be done with the folder of a volume.
+/// An action on a volume's directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Deed {
-    /// Whether it is not there.
+    /// Checks that the directory does not exist.
     Misses(String),
     Delete(String),
     Export(String),
     Import(String),
 }
 
-/// What one side says to the other.
+/// A message on a relay connection.
 #[derive(Debug, Clone)]
 pub(crate) enum Word {
-    /// The node is there.
+    /// The node has connected.
     Comes,
-    /// Somebody waits for it: it may begin.
+    /// The manager is still waiting, so the node may start.
     Begins,
-    /// All that is in a folder, with its end.
+    /// The complete contents of a directory.
     Data(u64),
     Done,
     Failed(String),
-    /// The other side is gone.
+    /// The peer has disconnected.
     Gone,
 }
 
-/// Both ends, with the processes that hold them.
+/// The two ends of a relay connection, each with the generation of the process that holds it.
 #[derive(Debug, Clone)]
 pub(crate) struct Ends {
     pub(crate) host: (usize, u64),
@@ -47,7 +50,7 @@ pub(crate) struct Ends {
     pub(crate) deed: Deed,
 }
 
-/// The connections that there are.
+/// The open relay connections.
 #[derive(Default)]
 pub(crate) struct Errands {
     count: Errand,
@@ -55,7 +58,7 @@ pub(crate) struct Errands {
 }
 
 impl Errands {
-    /// A leader has something to do for a host.
+    /// Registers a leader's request to a host.
     pub(crate) fn open(&mut self, ends: Ends) -> Errand {
         self.count += 1;
         self.open.insert(self.count, ends);
@@ -66,12 +69,12 @@ impl Errands {
         self.open.get(&errand)
     }
 
-    /// The connection is no more: what is on its way arrives nowhere.
+    /// Closes a connection. Messages in flight are dropped.
     pub(crate) fn close(&mut self, errand: Errand) {
         self.open.remove(&errand);
     }
 
-    /// The process of the host that came.
+    /// Records which agent process connected.
     pub(crate) fn comes(&mut self, errand: Errand, life: u64) {
         if let Some(ends) = self.open.get_mut(&errand) {
             ends.host.1 = life;
@@ -80,13 +83,14 @@ impl Errands {
 }
 
 impl Context {
-    /// A node says something to the manager of an errand, or the other way round.
+    /// Sends a message from the node to the manager, or in the other direction if `to_node` is set.
     pub(crate) fn tell_errand(&mut self, errand: Errand, to_node: bool, word: Word) {
         let millis = self.chance.within(0..=3);
         self.after(millis, Event::Errand { errand, to_node, word, since: self.now });
     }
 
-    /// Whether a word is heard now. What is not is sent again, until one side takes the other for gone.
+    /// Returns whether a message can be delivered now. Otherwise it is retransmitted until the
+    /// connection times out.
     pub(crate) fn hears_errand(&mut self, errand: Errand, to_node: bool, word: &Word, since: u64) -> bool {
         let Some(ends) = self.errands.ends(errand) else { return false };
         let (host, manager) = (ends.host.0, ends.manager.0);
@@ -102,7 +106,8 @@ impl Context {
         false
     }
 
-    /// A process ends that holds errands. The other sides hear it from its machine, or by the silence when that is gone too.
+    /// Ends the connections of a process that exited. The peers are notified by its kernel, or time
+    /// out if the machine is down too.
     pub(crate) fn end_errands(&mut self, is_end: impl Fn(&Ends) -> bool, of_node: bool, is_silent: bool) {
         let ended: Vec<Errand> = self.errands.open.iter().filter(|(_, ends)| is_end(ends)).map(|(errand, _)| *errand).collect();
         for errand in ended {

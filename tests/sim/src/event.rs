@@ -1,4 +1,4 @@
-//! The steps of a simulation. Between any two of them anything may fail.
+//! The events that make up a simulation. A fault can occur between any two of them.
 
 use std::sync::Arc;
 
@@ -11,24 +11,25 @@ use crate::fault::Ending;
 use crate::link::{Down, Up};
 use crate::manager::RaftMessage;
 
-/// Which session of which agent: counted over the whole simulation.
+/// The id of an agent's session, unique within a simulation.
 pub(crate) type Stream = u64;
 
-/// See the module. `life` counts the starts of a process: what was meant for an earlier one is lost.
+/// One step of a simulation. `life` is the generation of a process; events for an earlier
+/// generation are dropped.
 pub(crate) enum Event {
     /// A message between managers arrives.
     Raft { from: usize, to: usize, message: RaftMessage },
-    /// A manager looks at its timers.
+    /// A manager checks its timers.
     ManagerTick { manager: usize, life: u64 },
-    /// What a manager wrote is on its disk.
+    /// A manager's write has been synced to disk.
     Synced { manager: usize, life: u64, epoch: u64, upto: u64 },
     /// The leader loop wakes.
     Decide { manager: usize, life: u64, lead: u64 },
-    /// What nodes reported is proposed.
+    /// The leader proposes the pending status reports.
     Flush { manager: usize, life: u64, lead: u64 },
-    /// A session looks at the state.
+    /// A session compares the state with what it has sent.
     Look { manager: usize, life: u64, stream: Stream },
-    /// A manager starts again.
+    /// A manager restarts.
     ManagerStart { manager: usize, life: u64 },
     /// A manager's message in a session arrives.
     Down { stream: Stream, message: Arc<Down> },
@@ -36,46 +37,46 @@ pub(crate) enum Event {
     Up { stream: Stream, message: Up },
     /// An agent looks at its timers.
     AgentTick { host: usize, life: u64 },
-    /// An agent's worker goes its round.
+    /// An agent checks its timers.
     Work { host: usize, life: u64 },
-    /// What the worker wrote is saved.
+    /// An agent's worker runs one round.
     Saved { host: usize, life: u64 },
-    /// The runtime does something; the agent that asked may be gone by then.
+    /// The worker's records have been saved.
     Effect { host: usize, boot: u64, life: u64, task: TaskId, action: Action },
-    /// The agent hears how an action went, or what a look at the container showed.
+    /// The runtime performs an action. The agent that requested it may have exited by then.
     Finished { host: usize, life: u64, task: TaskId, acted: Option<(Action, Outcome)> },
-    /// A check of a container ends.
+    /// The agent receives the result of an action or of inspecting a container.
     Probed { host: usize, life: u64, task: TaskId, check: Check },
-    /// A container ends by itself, unless it has been started anew since.
+    /// A container's probe finishes.
     Exit { host: usize, boot: u64, task: TaskId, started: u64, code: i32 },
-    /// The agent hears that a container changed.
+    /// A container exits, unless it has been restarted since the event was scheduled.
     Notice { host: usize, life: u64, task: TaskId },
-    /// The data path has taken a network view in.
+    /// The agent is notified that a container changed.
     Viewed { host: usize, life: u64 },
-    /// The agent sends what it has to report.
+    /// The host's network has applied a network view.
     Report { host: usize, life: u64 },
-    /// An agent starts again, after a reboot of its machine or not.
+    /// The agent sends its pending status reports.
     AgentStart { host: usize, life: u64, boots: bool },
-    /// One side of an errand hears something that the other has said since then.
+    /// An agent restarts. `boots` is set if its machine rebooted.
     Errand { errand: Errand, to_node: bool, word: Word, since: u64 },
-    /// Both sides of an errand take the other one for gone.
+    /// A relay message arrives that was first sent at `since`.
     ErrandBreaks { errand: Errand },
-    /// A host has read all of a folder, or has written all of one.
+    /// Both ends of a relay connection time out.
     Copied { host: usize, life: u64, errand: Errand },
-    /// The leader looks how far a move of volumes is.
+    /// A host has finished reading or writing a volume's directory.
     Move { manager: usize, life: u64, lead: u64, id: RequestId },
-    /// The leader looks at what moves have left behind.
+    /// The leader checks the progress of a volume move.
     Tidy { manager: usize, life: u64, lead: u64 },
-    /// A client no longer waits for a move.
+    /// The leader cleans up after volume moves.
     HangUp { manager: usize, client: usize, attempt: u64 },
-    /// A client thinks of something, or loses patience.
+    /// A client stops waiting for a volume move.
     Client { client: usize, attempt: u64 },
-    /// A client's request arrives at a manager.
+    /// A client's timer fires, for its next operation or for a timeout.
     Request { manager: usize, client: usize, attempt: u64, request: Arc<Request> },
     /// Its answer arrives.
     Answer { client: usize, attempt: u64, answer: Answer },
-    /// The next fault.
+    /// The reply arrives at the client.
     Fault,
-    /// A fault ends.
+    /// The next fault is injected.
     Ends { ending: Ending },
 }

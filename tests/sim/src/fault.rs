@@ -1,74 +1,74 @@
-//! Faults: what may go wrong, by class, and what goes wrong now.
+//! The fault classes, and the network faults that are currently active.
 
 use std::collections::BTreeSet;
 
 cluster_seeds::classes! {
-    /// A message is lost; in a session, sent again late.
+    /// A message is lost. In a session, it is retransmitted after a delay.
     Loss => "message lost",
     Delay => "message late",
     /// A message between managers arrives twice.
     Duplicate => "message doubled",
     /// A message between managers is overtaken by later ones.
     Reorder => "message overtaken",
-    /// One machine no longer hears another.
+    /// Messages from one machine to another are dropped.
     OneWayCut => "one-way cut",
     /// Machines are cut off from all others.
     Partition => "partition",
-    /// The leader's process is killed, and its machine's disk forgets what was not synced.
+    /// The leader is killed, and loses writes that were not synced.
     LeaderCrash => "leader killed",
-    /// The same with any manager.
+    /// A follower is killed in the same way.
     ManagerCrash => "manager killed",
-    /// A crash lost entries that were written and not synced.
+    /// A crash lost entries that were written but not synced.
     LostTail => "unsynced tail lost",
-    /// A leader gives up its leadership between two steps.
+    /// A leader steps down between two steps.
     StepDown => "leader stepped down",
     /// A manager's disk syncs slowly.
     SlowDisk => "slow disk",
-    /// Everything that an agent does takes long.
+    /// All of an agent's operations are slow.
     SlowAgent => "slow agent",
     AgentRestart => "agent restarted",
-    /// A machine loses its power for a moment.
+    /// A machine loses power briefly.
     Reboot => "machine rebooted",
-    /// A machine loses its power for longer than the cluster waits for it.
+    /// A machine loses power for longer than the node timeout.
     NodeLoss => "machine lost",
     /// A machine's clock jumps by up to an hour, forward or back.
     ClockJump => "clock jumped",
-    /// A container ends by itself.
+    /// A container exits unexpectedly.
     ContainerCrash => "container crashed",
     Unhealthy => "container unhealthy",
-    /// No registry answers a machine.
+    /// A machine cannot reach any registry.
     ImageMissing => "image missing",
-    /// The data of a volume finds no room on its way.
+    /// The destination of a volume move runs out of disk space.
     DiskFull => "disk full",
-    /// A machine that was removed joins again, as another node.
+    /// A removed machine rejoins as a new node.
     Rejoin => "node joined anew",
 }
 
-/// What a fault leaves to be put right when it ends.
+/// The action that ends a fault.
 #[derive(Debug, Clone)]
 pub(crate) enum Ending {
-    /// These ways are mended.
+    /// Restores these network links.
     Mend(Vec<(usize, usize)>),
-    /// The weather between machines clears.
+    /// Ends a network fault.
     Clear(Storm),
     Disk(usize),
     Agent(usize),
     Registry(usize),
 }
 
-/// Messages fare badly, in one way, between some machines.
+/// One kind of network fault, affecting some or all machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Storm {
     pub(crate) class: Class,
-    /// Only what comes from or goes to this machine; everything if none.
+    /// The machine whose traffic is affected, or `None` for all machines.
     pub(crate) around: Option<usize>,
 }
 
-/// The storms there are.
+/// The active network faults.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Weather {
     pub(crate) storms: BTreeSet<Storm>,
-    /// Faults have ended: nothing goes wrong any more.
+    /// Whether fault injection has ended.
     pub(crate) is_fair: bool,
 }
 

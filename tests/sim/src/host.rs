@@ -1,7 +1,8 @@
-//! A machine of the cluster: its clock, its disk, its container runtime and the agent that runs on it.
+//! A simulated machine with its clock, disk, container runtime and agent.
 //!
-//! The agent is the product's in small: it finds the leader, obeys no older one, saves what it is told before it acts, steps every task with
-//! `cluster-task` and reports. It may be killed between any two steps; the machine may lose its power.
+//! The agent is a small model of the real one. It finds the leader, rejects older leaders, saves
+//! assignments before acting on them, drives each task with `cluster-task` and reports status. It
+//! can be killed between any two steps, and the machine can lose power.
 
 mod agent;
 mod errands;
@@ -26,29 +27,29 @@ use crate::clock::{SlewedClock, WallClock};
 use crate::context::Context;
 use crate::event::Event;
 
-/// See the module.
+/// A simulated machine.
 pub(crate) struct Host {
     pub(crate) index: usize,
     pub(crate) managers: usize,
-    /// Its identity in the cluster: another one when it was removed and has joined again.
+    /// The host's node id. It changes if the host is removed and rejoins.
     pub(crate) node: NodeId,
-    /// Whether the cluster knows that.
+    /// Whether the node exists in the cluster's state.
     pub(crate) is_member: bool,
     pub(crate) description: NodeDescription,
     pub(crate) wall: WallClock,
-    /// Counts the starts of the machine.
+    /// The number of times that the machine has booted.
     pub(crate) boot: u64,
-    /// Counts the starts of the agent.
+    /// The generation of the agent process.
     pub(crate) life: u64,
     pub(crate) ledger: Ledger,
     pub(crate) runtime: Runtime,
     pub(crate) volumes: Volumes,
-    /// The network view that its kernel follows.
+    /// The network view that is applied to the kernel.
     pub(crate) view: ViewItems,
     pub(crate) agent: Option<Agent>,
-    /// How much longer everything takes that the agent does.
+    /// The maximum extra delay of each agent operation, in milliseconds.
     pub(crate) slowness: u64,
-    /// Whether its power is on.
+    /// Whether the machine is powered on.
     pub(crate) is_on: bool,
 }
 
@@ -73,7 +74,7 @@ impl Host {
         }
     }
 
-    /// The agent starts: it takes over what the ledger says and what the runtime has.
+    /// Starts the agent, which adopts the tasks in the task store and the runtime's containers.
     pub(crate) fn start(&mut self, context: &mut Context) {
         self.life += 1;
         let mut agent = Agent::new(context.chance.word(), SlewedClock::new(context.now, self.wall), self.ledger.fence());
@@ -89,7 +90,7 @@ impl Host {
         self.wake_worker(context);
     }
 
-    /// The agent is killed. Containers run on.
+    /// Kills the agent. Its containers keep running.
     pub(crate) fn kill(&mut self, context: &mut Context) {
         let Some(agent) = self.agent.take() else { return };
         self.life += 1;
@@ -98,14 +99,14 @@ impl Host {
         }
         let (index, life) = (self.index, self.life);
         context.end_errands(|ends| ends.host.0 == index && ends.host == (index, life), true, false);
-        // Of what it was writing, the first records may have got as far as the kernel.
+        // A prefix of the records that it was writing may have reached the kernel.
         if let Some(round) = agent.round {
             let written = context.chance.index(round.records.len() + 1);
             self.ledger.append(round.records.into_iter().take(written), false);
         }
     }
 
-    /// The power goes: nobody is told, and what runs ends.
+    /// Cuts the power. All containers stop, and no peer is notified.
     pub(crate) fn lose_power(&mut self, context: &mut Context) {
         if let Some(agent) = self.agent.take()
             && let Some(stream) = agent.stream()
@@ -123,7 +124,7 @@ impl Host {
         self.view.clear();
     }
 
-    /// A time that something takes on this machine.
+    /// Returns a random duration for an operation, including any injected slowness.
     fn takes(&self, millis: std::ops::RangeInclusive<u64>, context: &mut Context) -> u64 {
         let usual = context.chance.within(millis);
         if self.slowness > 0 {

@@ -1,5 +1,7 @@
-//! What a manager does while it leads: decide, dispatch, answer. The shell around the pure deciders, as in `cluster-manager`, one step at a
-//! time: leadership may end between any two.
+//! Models a manager's work as leader: planning, dispatching and serving clients.
+//!
+//! This mirrors the I/O layer that `cluster-manager` puts around the pure planning code. It runs
+//! one step at a time, and leadership can end between any two steps.
 
 mod control;
 mod decide;
@@ -35,46 +37,48 @@ use crate::errand::Errand;
 use crate::event::Stream;
 use crate::manager::{Manager, PROPOSAL};
 
-/// A sign of life that is so late tells of a stall (the product's).
+/// A gap between ticks that is longer than this indicates a stall. The real leader uses the same
+/// value.
 const LATE: u64 = 800;
 
-/// See the module. Nothing of it survives the term.
+/// The leader's in-memory state, which lasts for one term.
 pub(crate) struct Leader {
-    /// Tells it from the other times that this manager led.
+    /// Distinguishes this period of leadership from the manager's earlier ones.
     pub(crate) number: u64,
     pub(crate) term: u64,
     pub(crate) incarnation: u64,
-    /// Since when it has listened without a break, and when it last did.
+    /// The start of the current period without a stall, and the time of the last tick.
     listening: (Timestamp, Timestamp),
     deciding: Deciding,
-    /// When the leader loop wakes, in virtual time.
+    /// The virtual time at which the leader loop next wakes.
     wake: Option<u64>,
-    /// Events that the leader loop has not noted yet.
+    /// The events that the leader loop has not processed yet.
     feed: Vec<Changed>,
-    /// What the fabric has not followed yet.
+    /// The events that have not been applied to the network view builder yet.
     noted: Vec<Changed>,
     noted_index: Version,
     fabric: Option<(Fabric, Version)>,
-    /// What nodes fetch ahead; from the first look on.
+    /// The images that nodes should prefetch. Computed on first use.
     ahead: Option<Ahead>,
     reports: Reports,
     nodes: BTreeMap<NodeId, NodeSessions>,
     sessions: BTreeMap<Stream, Session>,
-    /// Sessions that hold tasks back, with what all had applied when they last looked.
+    /// The sessions that are delaying the stop of tasks, with the view version that all nodes had
+    /// applied at the last check.
     holding: BTreeMap<Stream, Version>,
     waiters: BTreeMap<u64, Waiter>,
-    /// What nodes do for it and for clients.
+    /// The relay requests in progress.
     called: BTreeMap<Errand, Called>,
-    /// Volumes that are being removed, by client.
+    /// The volume removals in progress, by client.
     removals: BTreeMap<usize, Removal>,
-    /// Those that move.
+    /// The volume moves in progress.
     moves: BTreeMap<RequestId, Move>,
     tidy: Tidy,
-    /// The entry of the deploy that is under way, or was the last.
+    /// The log index of the current or most recent deployment.
     deploys: Option<u64>,
 }
 
-/// Who waits for an entry.
+/// A party that is waiting for an entry to be applied.
 struct Waiter {
     since: u64,
     who: Waits,
@@ -84,10 +88,10 @@ enum Waits {
     Decider,
     Reports,
     Client(Origin),
-    /// A move, with the key of the entry.
+    /// A volume move, with the entry's idempotency key.
     Move(RequestId, RequestId),
     Tidy,
-    /// A client whose deploy is planned then.
+    /// A client whose deployment is planned once the entry is applied.
     Turn(Origin, Arc<Request>),
 }
 
@@ -118,7 +122,8 @@ impl Leader {
         }
     }
 
-    /// Since when it has listened without a break, as of `now`.
+    /// Records a tick at `now`, and returns the time since which the leader has run without a
+    /// stall.
     fn listening_since(&mut self, now: Timestamp) -> Timestamp {
         let (since, last) = self.listening;
         let stalled = now.0.saturating_sub(last.0) > LATE;
@@ -126,12 +131,12 @@ impl Leader {
         self.listening.0
     }
 
-    /// How much waits in it, for the bounds of queues.
+    /// Returns the number of queued items, for the check on queue sizes.
     pub(crate) fn waiting(&self) -> usize {
         self.feed.len() + self.noted.len() + self.waiters.len() + self.reports.len()
     }
 
-    /// Whether nothing is under way.
+    /// Returns whether no work is in progress.
     pub(crate) fn rests(&self) -> bool {
         let has_callers = !self.called.is_empty() || !self.moves.is_empty() || !self.tidy.rests();
         !has_callers
@@ -143,7 +148,7 @@ impl Leader {
 }
 
 impl Manager {
-    /// Signs of life, sessions that are silent, proposals that take too long.
+    /// Records a tick, and times out proposals, idle sessions and relay requests.
     pub(crate) fn lead_tick(&mut self, context: &mut Context) {
         let now = self.now(context);
         let Some(leader) = &mut self.leader else { return };
@@ -158,7 +163,7 @@ impl Manager {
         self.watch_decider(context);
     }
 
-    /// An entry was applied while this manager leads, or was elected.
+    /// Handles an entry that was applied while this manager is the leader.
     pub(crate) fn lead_on(&mut self, index: u64, applied: Applied, context: &mut Context) {
         let Some(leader) = &mut self.leader else { return };
         leader.feed.extend(applied.events.iter().cloned());
@@ -199,7 +204,7 @@ impl Manager {
         }
     }
 
-    /// A client hears what became of his request.
+    /// Sends the result of a request to its client.
     fn reply(&mut self, origin: Origin, what: Answer, context: &mut Context) {
         if let Some(leader) = &mut self.leader {
             leader.removals.remove(&origin.client);
@@ -213,7 +218,8 @@ impl Manager {
         }
     }
 
-    /// Leadership is over: sessions end, and whoever waits hears nothing certain.
+    /// Ends leadership. Sessions are closed, and waiting clients are told that the outcome is
+    /// unknown.
     pub(crate) fn end_lead(&mut self, context: &mut Context) {
         self.dismiss_all(|_| true, context);
         let Some(leader) = self.leader.take() else { return };
@@ -233,7 +239,7 @@ fn outcome(index: u64, outcomes: &[Result<(), Rejection>]) -> Answer {
     refusal(outcomes).map_or(Answer::Done(index), Answer::Refused)
 }
 
-/// Why an entry was not applied, if it was not.
+/// Returns the reason that an entry was rejected, if it was.
 fn refusal(outcomes: &[Result<(), Rejection>]) -> Option<String> {
     let refused = outcomes.iter().filter_map(|outcome| outcome.as_ref().err());
     refused.min_by_key(|rejection| **rejection == Rejection::Aborted).map(ToString::to_string)

@@ -1,11 +1,16 @@
-//! Whole clusters in one thread and virtual time: the real state, deciders and task machine, with managers, agents, clients, a network and
-//! disks around them that fail by chance. The same seed gives the same life.
+//! A deterministic simulator of whole clusters, in one thread and in virtual time.
 //!
-//! [`SIMULATOR`] lives seeds: faults for a while, then none, and everything must heal. After every step the invariants are checked
-//! (`src/invariants`). The shells of the product (`cluster-manager`, `cluster-raft`, `cluster-agent`) are modelled, step by step, since
-//! they are bound to real time and sockets; what they call is the product itself. It knows no containers and no processes.
+//! It runs the real state machine, planning code and task state machine. Around them are simulated
+//! managers, agents, clients, networks and disks that fail at random. The same seed always produces
+//! the same run.
 //!
-//! [`play`] tells stories without faults and chance, for people: `scripts/`.
+//! [`SIMULATOR`] injects faults for a while, then stops, after which the cluster must converge. The
+//! invariants in `src/invariants` are checked after every step. The I/O layers of
+//! `cluster-manager`, `cluster-raft` and `cluster-agent` depend on real time and sockets, so they
+//! are modeled step by step, but the logic that they call is the real code. No containers or
+//! processes are started.
+//!
+//! [`play`] runs the readable scenarios in `scripts/`, without faults or randomness.
 
 use cluster_seeds::Simulator;
 
@@ -26,7 +31,7 @@ mod world;
 
 pub use script::play;
 
-/// Lives whole clusters.
+/// The cluster simulator.
 pub const SIMULATOR: Simulator = Simulator {
     name: env!("CARGO_PKG_NAME"),
     usage: "[--seeds N] [--start S] [--minutes M] [--trace] [--bug NAME, with the feature bugs]",

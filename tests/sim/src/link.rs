@@ -1,7 +1,8 @@
-//! The network: which machine hears which, how long messages take, and the sessions between agents and managers.
+//! The simulated network: reachability, latency, and the sessions between agents and managers.
 //!
-//! Messages between managers may be lost, late, doubled or out of order. A session is a connection: what is sent in it arrives in order or
-//! not at all; what is lost there breaks it, and the side that waits notices by the silence. Processes on one machine always hear each other.
+//! Messages between managers can be lost, delayed, duplicated or reordered. A session is a
+//! connection, so its messages arrive in order or not at all. A partition breaks it, which the
+//! receiver detects by a timeout. Processes on the same machine can always reach each other.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,40 +17,40 @@ use crate::event::{Event, Stream};
 use crate::fault::Class;
 use crate::manager::RaftMessage;
 
-/// What an agent hears.
+/// A message from a manager to an agent.
 #[derive(Debug)]
 pub(crate) struct Down {
     pub(crate) stamp: SessionStamp,
     pub(crate) item: DownItem,
 }
 
-/// See [`Down`].
+/// The payload of a [`ManagerMessage`].
 #[derive(Debug)]
 pub(crate) enum DownItem {
-    /// The session is open; so often heartbeats are wanted.
+    /// Opens the session, with the heartbeat period.
     Welcome(u64),
-    /// A heartbeat was heard.
+    /// The response to a heartbeat, with the heartbeat period.
     Heartbeat(u64),
-    /// Secrets and configs for what comes next.
+    /// The secrets and configs for the assignments that follow.
     Values(Delivery<NodeValue>),
     Assignments(Delivery<TaskAssignment>),
-    /// Images that are to be fetched for what comes later.
+    /// The images to prefetch for upcoming tasks.
     Ahead(Delivery<ImageAhead>),
-    /// With the version that it leads to.
+    /// An update to the network view, with the resulting version.
     Network(Version, Delivery<ViewItem>),
-    /// So many of the session's statuses are in the log.
+    /// The number of the session's statuses that have been committed.
     Committed(u64),
-    /// Another manager leads, perhaps this one.
+    /// The manager is not the leader. It may name the manager that is.
     NotLeading(Option<usize>),
-    /// Something is to be done with a volume.
+    /// A connect-back request for an action on a volume.
     Summons(Errand),
-    /// The cluster does not know the node.
+    /// The node is not in the cluster's state.
     Removed,
-    /// The manager ended the session.
+    /// The manager closed the session.
     Closed,
 }
 
-/// What a manager hears in a session.
+/// A message from an agent to a manager.
 #[derive(Debug, Clone)]
 pub(crate) enum Up {
     Hello {
@@ -61,7 +62,7 @@ pub(crate) enum Up {
     Heartbeat,
     Report(Vec<(TaskId, TaskStatus)>),
     Applied(Version),
-    /// The agent ended the session.
+    /// The agent closed the session.
     Closed,
 }
 
@@ -79,17 +80,17 @@ struct Way {
     is_broken: bool,
 }
 
-/// See the module.
+/// The state of all links and sessions.
 #[derive(Default)]
 pub(crate) struct Links {
-    /// How many faults cut the way from one machine to another.
+    /// The number of active faults that cut the link from one machine to another.
     cuts: BTreeMap<(usize, usize), u32>,
     streams: BTreeMap<Stream, (Ends, Way, Way)>,
     opened: Stream,
 }
 
 impl Links {
-    /// Whether messages from one machine reach another.
+    /// Returns whether messages from `from` reach `to`.
     pub(crate) fn hears(&self, from: usize, to: usize) -> bool {
         from == to || !self.cuts.contains_key(&(from, to))
     }
@@ -117,7 +118,7 @@ impl Links {
         self.opened
     }
 
-    /// Forgets a session that its agent has left: what is on its way in it arrives nowhere.
+    /// Discards a session that its agent has left. Messages in flight are dropped.
     pub(crate) fn close(&mut self, stream: Stream) {
         self.streams.remove(&stream);
     }
@@ -128,7 +129,7 @@ impl Links {
 }
 
 impl Context {
-    /// A message from a manager to another.
+    /// Sends a Raft message between managers.
     pub(crate) fn tell(&mut self, from: usize, to: usize, message: RaftMessage) {
         if !self.links.hears(from, to) {
             return;
@@ -150,7 +151,7 @@ impl Context {
         self.after(millis, Event::Raft { from, to, message });
     }
 
-    /// A message of a manager in a session.
+    /// Sends a message from a manager to an agent.
     pub(crate) fn say_down(&mut self, stream: Stream, stamp: SessionStamp, item: DownItem) {
         let Some(ends) = self.links.ends(stream) else { return };
         if let Some(at) = self.arrival(stream, ends.manager, ends.host, true) {
@@ -158,7 +159,7 @@ impl Context {
         }
     }
 
-    /// A message of an agent in a session.
+    /// Sends a message from an agent to a manager.
     pub(crate) fn say_up(&mut self, stream: Stream, message: Up) {
         let Some(ends) = self.links.ends(stream) else { return };
         if let Some(at) = self.arrival(stream, ends.host, ends.manager, false) {
@@ -166,13 +167,14 @@ impl Context {
         }
     }
 
-    /// When a message arrives; never when the way is cut, and then nothing that follows it does.
+    /// Returns the arrival time of a message. Returns `None` if the link is cut, in which case all
+    /// later messages in that direction are dropped too.
     fn arrival(&mut self, stream: Stream, from: usize, to: usize, is_down: bool) -> Option<u64> {
         let hears = self.links.hears(from, to);
         let mut millis = self.latency(from, to);
         if self.weather.hits(Class::Loss, from, to) && self.chance.percent(30) {
             self.fired(Class::Loss);
-            // It is sent again by the kernel.
+            // The kernel retransmits the message.
             millis += self.chance.within(200..=800);
         }
         let (_, down, up) = self.links.streams.get_mut(&stream)?;

@@ -1,7 +1,9 @@
-//! A manager: its disk, its part in the consensus, its copy of the state, and what it does while it leads.
+//! A simulated manager: its disk, its Raft state, its copy of the replicated state, and its leader
+//! role.
 //!
-//! The consensus is Raft as in the paper: terms, votes, a log that is replicated by messages and committed when a majority has it on disk,
-//! snapshots. Between any two of its steps the process may die; what was not synced may be lost then.
+//! Raft is implemented as in the paper, with terms, votes, snapshots, and a replicated log whose
+//! entries are committed once a majority has them on disk. The process can crash between any two
+//! steps, and may then lose unsynced writes.
 
 mod apply;
 mod election;
@@ -22,19 +24,19 @@ use crate::context::Context;
 use crate::event::Event;
 use crate::leader::Leader;
 
-/// Between two looks at the timers.
+/// The interval between timer checks.
 const TICK: u64 = 75;
-/// Between two signs of life of a leader. The product's.
+/// The leader's heartbeat interval, as in the real implementation.
 const HEARTBEAT: u64 = 150;
-/// The product's election timeout.
+/// The election timeout, as in the real implementation.
 const ELECTION: std::ops::RangeInclusive<u64> = 400..=800;
-/// How long a proposal may take. The product's.
+/// The timeout of a proposal, as in the real implementation.
 pub(crate) const PROPOSAL: u64 = 2_000;
 
 /// A message between managers.
 #[derive(Debug, Clone)]
 pub(crate) enum RaftMessage {
-    /// Asks for a vote.
+    /// Requests a vote.
     Ask {
         term: u64,
         last: u64,
@@ -44,7 +46,7 @@ pub(crate) enum RaftMessage {
         term: u64,
         is_granted: bool,
     },
-    /// Entries after `previous`, perhaps none.
+    /// Appends entries after `previous`. Without entries, it is a heartbeat.
     Append {
         term: u64,
         previous: u64,
@@ -52,13 +54,14 @@ pub(crate) enum RaftMessage {
         entries: Vec<Arc<Logged>>,
         commit: u64,
     },
-    /// The log is the leader's up to `matched`, on disk; or it has another entry there, or none.
+    /// The response to an append. If `is_match` is set, the follower's disk matches the leader's
+    /// log up to `matched`.
     Appended {
         term: u64,
         is_match: bool,
         matched: u64,
     },
-    /// A snapshot as bytes, in the place of entries that the leader has no longer.
+    /// An encoded snapshot, sent instead of entries that the leader has compacted.
     Install {
         term: u64,
         index: u64,
@@ -79,72 +82,73 @@ impl RaftMessage {
     }
 }
 
-/// What survives the process.
+/// The state that survives a crash.
 #[derive(Default)]
 pub(crate) struct Disk {
     pub(crate) term: u64,
     pub(crate) vote: Option<usize>,
     pub(crate) log: Log,
     snapshot: State,
-    /// The snapshot as bytes, once somebody needs it.
+    /// The encoded snapshot, computed on first use.
     encoded: Option<Arc<Vec<u8>>>,
 }
 
-/// What a member is in its term.
+/// A manager's role in the current term.
 pub(crate) enum Role {
     Follower,
     Candidate { votes: u64 },
     Leader { followers: BTreeMap<usize, Follower>, mark: u64 },
 }
 
-/// How far a follower is, as its leader knows.
+/// The leader's record of a follower's replication progress.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Follower {
-    /// What is sent next.
+    /// The index of the next entry to send.
     next: u64,
-    /// What it has on disk.
+    /// The highest index that the follower has on disk.
     matched: u64,
-    /// `matched` at the last heartbeat: without progress since, everything after it is sent again.
+    /// The value of `matched` at the last heartbeat. If it has not advanced, all later entries are
+    /// resent.
     seen: u64,
-    /// When it was last heard.
+    /// The time of the follower's last message.
     heard: u64,
 }
 
-/// See the module.
+/// A simulated manager.
 pub(crate) struct Manager {
     pub(crate) id: usize,
-    /// How many managers there are.
+    /// The number of managers in the cluster.
     pub(crate) count: usize,
     pub(crate) is_up: bool,
-    /// Counts its starts.
+    /// The generation of the process.
     pub(crate) life: u64,
     pub(crate) wall: WallClock,
     pub(crate) clock: SlewedClock,
     pub(crate) disk: Disk,
     pub(crate) role: Role,
-    /// Whom it takes for the leader.
+    /// The current leader, if known.
     pub(crate) leads: Option<usize>,
     pub(crate) commit: u64,
-    /// Index of the last entry that its state has, marks of leaders included.
+    /// The index of the last applied entry, including leaders' no-op entries.
     pub(crate) applied: u64,
     pub(crate) state: State,
-    /// How many nodes there are in its state.
+    /// The number of nodes in the state.
     pub(crate) nodes: usize,
     pub(crate) leader: Option<Leader>,
-    /// Up to where its log is that of the term's leader.
+    /// The index up to which the log matches that of the current leader.
     verified: u64,
     stand_at: u64,
     beat_at: u64,
-    /// How long a sync takes.
+    /// The maximum duration of a sync.
     pub(crate) sync_millis: u64,
-    /// Until then its disk syncs nothing.
+    /// The time until which the disk completes no syncs.
     pub(crate) stalls_until: u64,
-    /// Counts the times that it began to lead.
+    /// The number of times that this manager has become the leader.
     leads_count: u64,
 }
 
 impl Manager {
-    /// One that has never run.
+    /// Creates a manager that has not been started yet.
     pub(crate) fn new(id: usize, count: usize, state: State) -> Self {
         let disk = Disk { snapshot: state.clone(), ..Disk::default() };
         let mut manager = Self {
@@ -174,7 +178,7 @@ impl Manager {
         manager
     }
 
-    /// The process starts on what is on the disk.
+    /// Starts the process from the state on disk.
     pub(crate) fn start(&mut self, context: &mut Context) {
         self.is_up = true;
         self.life += 1;
@@ -192,7 +196,7 @@ impl Manager {
         context.say(&format!("manager {} starts: term {}, log {}..{}", self.id, self.disk.term, self.applied, self.disk.log.last()));
     }
 
-    /// The power goes. Whether something that was not synced is lost.
+    /// Simulates a power loss. Returns whether unsynced entries were lost.
     pub(crate) fn crash(&mut self, chance: &mut Chance) -> bool {
         self.is_up = false;
         self.life += 1;
@@ -201,12 +205,12 @@ impl Manager {
         self.disk.log.crash(chance)
     }
 
-    /// Its reading of the time.
+    /// Reads the manager's clock.
     pub(crate) fn now(&mut self, context: &Context) -> Timestamp {
         self.clock.read(context.now, self.wall)
     }
 
-    /// The same for who only looks.
+    /// Reads the manager's clock without changing it.
     pub(crate) fn clock_reading(&self, now: u64) -> Timestamp {
         SlewedClock::read(&mut self.clock.clone(), now, self.wall)
     }
@@ -227,7 +231,7 @@ impl Manager {
         }
     }
 
-    /// A message of another manager.
+    /// Handles a message from another manager.
     pub(crate) fn hear(&mut self, from: usize, message: RaftMessage, context: &mut Context) {
         let term = message.term();
         context.trace.mix(term << 8 | from as u64);
@@ -259,7 +263,7 @@ impl Manager {
         }
     }
 
-    /// Appends an entry as the leader. The index that it has if it is committed; none when this manager does not lead.
+    /// Appends an entry and returns its index, or returns `None` if this manager is not the leader.
     pub(crate) fn propose(&mut self, entry: Entry, context: &mut Context) -> Option<u64> {
         let Role::Leader { .. } = self.role else { return None };
         let index = self.disk.log.append(Arc::new(Logged { term: self.disk.term, entry: Some(entry) }));
@@ -268,14 +272,14 @@ impl Manager {
         Some(index)
     }
 
-    /// Asks the disk to sync what is in the log now.
+    /// Schedules a sync of the current log.
     fn sync(&mut self, context: &mut Context) {
         let (epoch, upto) = (self.disk.log.epoch(), self.disk.log.last());
         let at = self.stalls_until.max(context.now + context.chance.within(0..=self.sync_millis));
         context.queue.push(at, Event::Synced { manager: self.id, life: self.life, epoch, upto });
     }
 
-    /// What was written is on the disk.
+    /// Handles a completed sync.
     pub(crate) fn synced(&mut self, epoch: u64, upto: u64, context: &mut Context) {
         self.disk.log.note_synced(epoch, upto);
         match (&self.role, self.leads) {
@@ -285,12 +289,12 @@ impl Manager {
         }
     }
 
-    /// Gives up leadership without a word to the others.
+    /// Steps down without notifying the other managers.
     pub(crate) fn step_down(&mut self, context: &mut Context) {
         if let Role::Leader { .. } = self.role {
             context.say(&format!("manager {} steps down in term {}", self.id, self.disk.term));
             self.become_follower(context);
-            // The others first.
+            // Let the other managers start an election first.
             self.stand_at += ELECTION.end();
         }
     }
@@ -299,7 +303,7 @@ impl Manager {
         matches!(self.role, Role::Leader { .. })
     }
 
-    /// How many of all managers are a majority.
+    /// Returns the size of a quorum.
     fn majority(&self) -> usize {
         if cluster_types::bug!(FalseQuorum) { self.count / 2 } else { self.count / 2 + 1 }
     }

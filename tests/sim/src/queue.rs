@@ -1,11 +1,12 @@
-//! What is to happen, by virtual time; what is due at the same time happens in the order in which it was asked for.
+//! The event queue, ordered by virtual time. Events with the same time run in the order in which
+//! they were scheduled.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
 use crate::event::Event;
 
-/// See the module.
+/// A priority queue of scheduled events.
 #[derive(Default)]
 pub(crate) struct Queue {
     heap: BinaryHeap<Due>,
@@ -28,7 +29,7 @@ impl Queue {
         self.heap.pop().map(|due| (due.at, due.event))
     }
 
-    /// When the next thing happens.
+    /// Returns the time of the next event.
     pub(crate) fn next_at(&self) -> Option<u64> {
         self.heap.peek().map(|due| due.at)
     }

@@ -1,8 +1,12 @@
-//! Stories of a cluster as text: commands and, below each, what follows from it. For people who want to see what the deciders do, and try
-//! something else: no faults, no chance, and nothing but the real state, the real passes and agents that do what they are told at once.
+//! Readable cluster scenarios: text files with commands, each followed by its outcome.
 //!
-//! `tests/scripts.rs` plays the files of `scripts/` and compares. A line that begins with `> ` is a command (`script/command.rs` lists
-//! them), what follows up to the next command or empty line is its outcome, a line that begins with `#` is for the reader.
+//! They show how the planning code behaves, and make it easy to experiment. A script uses the real
+//! state machine and planning passes, with agents that respond immediately, and has no faults or
+//! randomness.
+//!
+//! `tests/scripts.rs` runs the files in `scripts/` and compares the outcomes. A line that starts
+//! with `> ` is a command (see `script/command.rs`). The lines up to the next command or empty line
+//! are its outcome. A line that starts with `#` is a comment.
 
 mod agents;
 mod command;
@@ -15,11 +19,12 @@ mod stage;
 use self::command::Command;
 use self::stage::Stage;
 
-/// Plays a script and gives it back with the outcome of each command as it is now: the same text when all of it still holds.
+/// Runs a script, and returns it with each command's actual outcome. The result equals the input if
+/// all recorded outcomes are still correct.
 ///
 /// # Errors
 ///
-/// A line that is no command, or a cluster that never settles.
+/// Fails if a line is not a valid command, or the cluster never settles.
 pub fn play(script: &str) -> Result<String, String> {
     let mut stage = Stage::new();
     let mut lines: Vec<String> = Vec::new();
@@ -34,7 +39,7 @@ pub fn play(script: &str) -> Result<String, String> {
             lines.push(line.to_owned());
             is_outcome = false;
         } else if !is_outcome {
-            return Err(format!("line {number}: neither a command (`> tick`), nor below one, nor a remark (`# …`)"));
+            return Err(format!("line {number}: expected a command (`> tick`), the outcome of a command, or a comment (`# …`)"));
         }
     }
     Ok(lines.join("\n") + "\n")

@@ -1,4 +1,5 @@
-//! The world of one seed: machines, managers, clients, and one step after the other.
+//! The simulated world of one seed, with its machines, managers and clients, and the main event
+//! loop.
 
 mod beginning;
 mod errands;
@@ -17,12 +18,12 @@ use crate::host::Host;
 use crate::invariants::values::needs;
 use crate::manager::Manager;
 
-/// Steps between two looks at everything.
+/// The number of steps between full checks.
 const CHECK_EVERY: u64 = 5_000;
-/// Virtual milliseconds within which everything must heal once faults stop.
+/// The virtual time within which the cluster must converge after the faults stop.
 const HEALS_WITHIN: u64 = 240_000;
 
-/// See the module.
+/// The complete state of one simulation.
 pub(crate) struct World {
     seed: u64,
     seconds: u64,
@@ -31,13 +32,13 @@ pub(crate) struct World {
     pub(crate) managers: Vec<Manager>,
     pub(crate) hosts: Vec<Host>,
     pub(crate) clients: Vec<Client>,
-    /// Identities that were removed, and when their hosts join again.
+    /// The removed hosts, with the times at which they rejoin.
     rejoins: Vec<(u64, usize)>,
     healed_in: u64,
 }
 
 impl World {
-    /// Lives to the end, or to the first violation.
+    /// Runs the simulation to its end or to the first violation.
     pub(crate) fn live(mut self) -> Report {
         let end = self.seconds * 1_000;
         while self.context.now < end && self.step() {}
@@ -53,7 +54,7 @@ impl World {
                 Row::sum("virtual minutes", now).per(60_000),
                 Row::sum("steps", steps),
                 Row::sum("entries", watch.entries),
-                Row::most("longest to heal, s", healed_in).per(1_000),
+                Row::most("longest recovery, s", healed_in).per(1_000),
             ],
             faults: Row::faults(Class::WORDS, &fired),
             violation: watch.violation,
@@ -61,7 +62,7 @@ impl World {
         }
     }
 
-    /// One step. Whether there may be another.
+    /// Runs one step. Returns whether the simulation can continue.
     pub(crate) fn step(&mut self) -> bool {
         let Some((at, event)) = self.context.queue.pop() else { return false };
         self.context.now = at;
@@ -168,12 +169,12 @@ impl World {
         self.clients[client].act(attempt, &mut self.context, |context| random_wish(&view, &mut context.chance));
     }
 
-    /// The manager with the newest state.
+    /// Returns the manager with the newest state.
     pub(crate) fn newest(&self) -> &Manager {
         self.managers.iter().fold(&self.managers[0], |newest, manager| if manager.applied > newest.applied { manager } else { newest })
     }
 
-    /// What needs all of the world: checked when a step may have changed it.
+    /// Runs the checks that need the whole world, if the last step may have affected them.
     fn look(&mut self) {
         if let Some((index, term)) = self.context.watch.committed.take() {
             self.look_at_quorum(index, term);
@@ -187,7 +188,7 @@ impl World {
         }
     }
 
-    /// A committed entry is on the disks of a majority.
+    /// Checks that a committed entry is on the disks of a majority.
     fn look_at_quorum(&mut self, index: u64, term: u64) {
         let has = |manager: &&Manager| {
             let log = &manager.disk.log;
@@ -195,22 +196,22 @@ impl World {
         };
         let count = self.managers.iter().filter(has).count();
         if count <= self.managers.len() / 2 {
-            let text = format!("the entry {index} is committed, and on the disks of {count} of {} managers", self.managers.len());
-            self.context.watch.fail("I1", text);
+            let text = format!("entry {index} is committed, but is on the disks of only {count} of {} managers", self.managers.len());
+            self.context.watch.fail("durability", text);
         }
     }
 
-    /// Nobody sends traffic any more to a task that is told to stop.
+    /// Checks that no node still sends traffic to a task that was told to stop.
     fn look_at_senders(&mut self, task: TaskId, addresses: &[std::net::Ipv4Addr], senders: &[NodeId]) {
         for host in self.hosts.iter().filter(|host| senders.contains(&host.node)) {
             if addresses.iter().any(|address| healing::shows(&host.view, *address)) {
-                let text = format!("task {} is told to stop while host {} still sends it traffic", task.short(), host.index);
+                let text = format!("task {} was told to stop while host {} still sends it traffic", task.short(), host.index);
                 return self.context.watch.fail("drained", text);
             }
         }
     }
 
-    /// Everything that costs a walk.
+    /// Runs the checks that scan everything.
     pub(crate) fn check_all(&mut self, rests: bool) {
         let newest = self.newest().state.clone();
         self.context.watch.check(&newest, rests);
@@ -219,11 +220,12 @@ impl World {
         let reporting = self.hosts.iter().filter_map(|host| host.agent.as_ref()).map(crate::host::Agent::waiting).max();
         let most = waiting.max(reporting).unwrap_or(0);
         if most > crate::invariants::QUEUE {
-            self.context.watch.fail("I15", format!("{most} things wait in one process"));
+            self.context.watch.fail("bounds", format!("{most} items are queued in one process"));
         }
     }
 
-    /// Which secrets and configs the hosts hold without need, that are in session with a leader who knows all.
+    /// Checks for unneeded secrets and configs on the hosts that have a session with an up-to-date
+    /// leader.
     fn look_at_values(&mut self) {
         let newest = self.newest();
         let Some(leader) = self.managers.iter().find(|manager| manager.leader.is_some() && manager.applied == newest.applied) else {
@@ -239,7 +241,8 @@ impl World {
         }
     }
 
-    /// Hosts whose nodes were removed: what they run is none of the cluster's, and they join again later.
+    /// Detects hosts whose nodes were removed, and schedules them to rejoin. Their containers no
+    /// longer belong to the cluster.
     fn look_for_removed(&mut self) {
         let view = self.newest().state.view();
         let gone: Vec<usize> =

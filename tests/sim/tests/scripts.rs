@@ -1,5 +1,7 @@
-//! Plays the stories of `scripts/` and compares their outcomes. With `CLUSTER_UPDATE_SCRIPTS=1` it writes them anew instead: the difference
-//! in git is what a change of the deciders means to a user.
+//! Runs the scenarios in `scripts/` and compares their outcomes.
+//!
+//! With `CLUSTER_UPDATE_SCRIPTS=1`, it rewrites the files instead. The diff then shows how a change
+//! to the planning code affects users.
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +16,7 @@ fn scripts() -> Vec<PathBuf> {
     paths
 }
 
-/// The first line in which the two differ.
+/// Describes the first line in which the two texts differ.
 fn difference(expected: &str, found: &str) -> String {
     let lines = |text: &str| text.lines().map(str::to_owned).chain([String::from("(end)")]).collect::<Vec<_>>();
     let pairs = lines(expected).into_iter().zip(lines(found));
@@ -29,7 +31,7 @@ fn every_script_goes_as_it_is_told() {
     assert!(!scripts().is_empty(), "there are no scripts");
     for path in scripts() {
         let (name, script) = (path.file_name().unwrap().to_string_lossy().into_owned(), std::fs::read_to_string(&path).unwrap());
-        assert!(script.starts_with("# "), "{name} does not begin with a sentence of what it shows");
+        assert!(script.starts_with("# "), "{name} must start with a comment that describes the scenario");
         match play(&script) {
             Ok(found) if found == script => {}
             Ok(found) if is_update => std::fs::write(&path, found).unwrap(),
@@ -37,7 +39,7 @@ fn every_script_goes_as_it_is_told() {
             Err(error) => wrong.push(format!("{name}, {error}")),
         }
     }
-    assert!(wrong.is_empty(), "{}\nIf that is what is meant: CLUSTER_UPDATE_SCRIPTS=1", wrong.join("\n"));
+    assert!(wrong.is_empty(), "{}\nIf the change is intended, rerun with CLUSTER_UPDATE_SCRIPTS=1", wrong.join("\n"));
 }
 
 #[test]

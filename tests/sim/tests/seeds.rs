@@ -1,26 +1,30 @@
-//! Many seeds, the same seed twice, and planted bugs: most must be found within a fixed number of seeds, or the simulation proves little.
-//! `tests/run sims` runs them, optimised and with the feature that the bugs need; no bug is there until it is planted.
+//! Runs the cluster simulator on many seeds, checks that it is deterministic, and checks that it
+//! finds most planted bugs within a fixed number of seeds.
+//!
+//! `tests/run sims` runs these tests with optimizations and the `bugs` feature. No bug is active
+//! until a test plants it.
 
 #![cfg(feature = "bugs")]
 
 use cluster_sim::SIMULATOR;
 use cluster_types::bug::Bug;
 
-/// How many seeds every run of the tests lives: 3 virtual minutes of faults each, then as long as it takes to heal. The command lives 8.
+/// The default number of seeds. Each has 3 virtual minutes of faults (the command's default is 8),
+/// followed by the time to converge.
 const SEEDS: u64 = 300;
 
 #[test]
 fn whole_clusters_survive_their_faults() {
     let seeds = std::env::var("CLUSTER_SIM_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(SEEDS);
-    SIMULATOR.prove(seeds, 3 * 60);
+    SIMULATOR.assert_invariants(seeds, 3 * 60);
 }
 
 #[test]
-fn the_same_seed_gives_the_same_life() {
-    SIMULATOR.prove_sameness(4, 60);
+fn the_same_seed_gives_the_same_run() {
+    SIMULATOR.assert_deterministic(4, 60);
 }
 
 #[test]
 fn planted_bugs_are_found() {
-    SIMULATOR.hunt(Bug::ALL, 25, 3 * 60, 29);
+    SIMULATOR.assert_finds_bugs(Bug::ALL, 25, 3 * 60, 29);
 }

@@ -1,4 +1,5 @@
-//! What is on a disk: as processes see it, and as it would come back after a power cut.
+//! The contents of a simulated disk, both as processes see them and as they would be after a power
+//! loss.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -7,10 +8,10 @@ use cluster_seeds::Chance;
 
 use super::End;
 
-/// What a disk writes at once, in bytes: a torn write is torn between two of these.
+/// The size of an atomic write. Torn writes are torn at sector boundaries.
 const SECTOR: usize = 512;
 
-/// A file's bytes.
+/// A file's visible and durable bytes.
 #[derive(Debug, Clone, Default)]
 struct Content {
     seen: Vec<u8>,
@@ -19,13 +20,13 @@ struct Content {
 
 type Names = BTreeMap<String, usize>;
 
-/// See the module.
+/// The files, directory entries and scheduled crash of one disk.
 #[derive(Debug)]
 pub(super) struct Plate {
     process: u64,
     seen: Names,
     durable: Names,
-    /// By number; those without a name are read by who has them open.
+    /// The files by number. A file without a name can still be read through open handles.
     files: Vec<Content>,
     fuse: Option<(u32, End)>,
     chance: Chance,
@@ -85,7 +86,7 @@ impl Plate {
         }
     }
 
-    /// Each sector that was not synced is as it was or as it was to be.
+    /// Leaves each unsynced sector with either its old or its new contents.
     fn tear(&mut self, number: usize, is_lucky: bool) {
         let Content { seen, durable } = std::mem::take(&mut self.files[number]);
         let grew = is_lucky && self.chance.percent(50);
@@ -102,7 +103,7 @@ impl Plate {
         self.files[number] = Content { seen: torn.clone(), durable: torn };
     }
 
-    /// The next operation. Fails when it is the one in which the process ends.
+    /// Counts one operation. If a crash is scheduled for it, crashes and returns an error.
     fn burn(&mut self) -> io::Result<()> {
         match &mut self.fuse {
             Some((0, how)) => {
@@ -118,7 +119,7 @@ impl Plate {
         }
     }
 
-    /// Makes names durable, as the trait promises.
+    /// Lists the file names and makes them durable, as the trait requires.
     pub(super) fn names(&mut self) -> io::Result<Vec<String>> {
         self.burn()?;
         self.durable.clone_from(&self.seen);
@@ -149,7 +150,8 @@ impl Plate {
         self.rename_all(|names| _ = names.remove(name))
     }
 
-    /// First seen, then durable.
+    /// Changes the directory entries and then makes them durable. A crash can occur before either
+    /// step.
     fn rename_all(&mut self, change: impl FnOnce(&mut Names)) -> io::Result<()> {
         self.burn()?;
         change(&mut self.seen);

@@ -1,4 +1,4 @@
-//! What a power cut leaves of a simulated disk.
+//! Tests of which data on a simulated disk survives a crash.
 
 use super::*;
 

@@ -1,5 +1,8 @@
-//! Random secrets, configs, images and volumes. What a volume is called says what holds for it: one of `fresh-…` may begin anew elsewhere when its node is
-//! lost, those of `data-…` never, and each belongs to one slot; all that use `shared` meet in it, and `own` is on every node.
+//! Random secrets, configs, images and volumes.
+//!
+//! A volume's name determines its guarantees. `fresh-…` and `data-…` volumes each belong to one
+//! slot. A `fresh-…` volume may restart empty on another node if its node is lost, and a `data-…`
+//! volume never does. `shared` is used by several services, and `own` exists on every node.
 
 use std::time::Duration;
 
@@ -9,10 +12,10 @@ use cluster_types::{Mount, MountKind, NamedId, NamedKind, NodeId, NodeLoss, Serv
 
 use super::wish::{ImageDeed, ValueDeed, Wish};
 
-/// Secrets that there may be at once, and so many configs.
+/// The maximum number of secrets, and also of configs.
 const VALUES: u64 = 2;
 
-/// The volumes of a service, and what becomes of its tasks when they are lost with a node.
+/// A service's volumes, and its policy for node loss.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Data {
     volumes: &'static [&'static str],
@@ -49,7 +52,7 @@ pub(super) fn random(mode: ServiceMode, chance: &mut Chance) -> Data {
     }
 }
 
-/// Some of the secrets and configs that there are.
+/// Returns mounts for a random subset of the existing secrets and configs.
 pub(super) fn values(view: &View, chance: &mut Chance) -> Vec<ValueMount> {
     let mut mounts = Vec::new();
     for kind in ValueKind::ALL {
@@ -62,7 +65,8 @@ pub(super) fn values(view: &View, chance: &mut Chance) -> Vec<ValueMount> {
     mounts
 }
 
-/// Mostly all volumes of a task, for they only move together.
+/// Returns a random volume move. It usually includes all volumes of a task, because they can only
+/// move together.
 fn moves(view: &View, chance: &mut Chance) -> Option<Wish> {
     let nodes: Vec<NodeId> = view.nodes().map(|node| node.id).collect();
     let to = chance.pick(&nodes)?;
@@ -78,7 +82,7 @@ fn moves(view: &View, chance: &mut Chance) -> Option<Wish> {
     Some(Wish::MoveVolumes(names, to))
 }
 
-/// Few names and contents, so that they meet.
+/// Returns a random image operation. There are few tags and contents, so that operations conflict.
 fn image(chance: &mut Chance) -> ImageDeed {
     let (tag, content) = (format!("v{}", chance.below(3)), chance.below(4));
     match chance.below(10) {
@@ -105,7 +109,7 @@ pub(super) fn wish(view: &View, chance: &mut Chance) -> Wish {
     }
     let kind = ValueKind::ALL[chance.index(2)];
     let name = format!("{}-{}", kind.noun(), chance.below(VALUES));
-    // Some are made for each task.
+    // Some contents are templates that are rendered for each task.
     let data = if chance.percent(20) { "{{.Task.Slot}}".to_owned() } else { chance.below(1_000).to_string() };
     let deed = match chance.below(10) {
         _ if view.named_by_name(kind.into(), &name).is_none() => ValueDeed::Create(data),

@@ -1,4 +1,5 @@
-//! Random specs: small numbers, so that services meet each other on nodes, ports, networks and addresses.
+//! Random specs and operations. The value ranges are small, so that services compete for nodes,
+//! ports, networks and addresses.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use super::data::Data;
 use super::wish::{NodeEdit, SpecEdit, Wish};
 use super::{data, stack};
 
-/// Services that there may be at once.
+/// The maximum number of services, excluding those of the stack.
 pub(crate) const SERVICES: u64 = 6;
 const NETWORKS: u64 = 3;
 
@@ -67,7 +68,7 @@ fn update(chance: &mut Chance) -> UpdateConfig {
     }
 }
 
-/// How a container is asked for its health, if it is.
+/// Returns a random health check, or none.
 fn health(chance: &mut Chance) -> HealthSpec {
     if chance.percent(70) { HealthSpec::default() } else { check(chance) }
 }
@@ -93,7 +94,7 @@ fn constraints(chance: &mut Chance) -> Vec<cluster_types::Constraint> {
     asked.parse().into_iter().collect()
 }
 
-/// A service.
+/// Returns a random service spec.
 pub(crate) fn random(name: &str, view: &View, chance: &mut Chance) -> ServiceSpec {
     let mut spec = ServiceSpec { name: name.to_owned(), update: update(chance), rollback: update(chance), ..ServiceSpec::default() };
     spec.mode = match chance.below(20) {
@@ -133,7 +134,7 @@ pub(crate) fn random(name: &str, view: &View, chance: &mut Chance) -> ServiceSpe
     spec
 }
 
-/// Services with canaries have a route and are judged; some others have a route too.
+/// Adds a route and canary analysis to services with canaries, and a route to some other services.
 fn route(spec: &mut ServiceSpec) {
     let has_canaries = spec.update.canary > 0;
     if spec.task.network_ids().next().is_some() && (has_canaries || spec.task.restart.delay.is_zero()) {
@@ -142,13 +143,14 @@ fn route(spec: &mut ServiceSpec) {
     }
 }
 
-/// Few services share the network of another one, and none in a circle.
+/// Occasionally makes the service a sidecar of another one, without creating cycles.
 fn network(name: &str, chance: &mut Chance) -> NetworkMode {
     let service = service(chance);
     if *service < *name && chance.percent(20) { NetworkMode::Service(service) } else { NetworkMode::Default }
 }
 
-/// Most tasks of jobs end; some jobs run every minute, shortly, so that they rest in between.
+/// Gives most jobs an image that exits. Some jobs run every minute, and are short enough to be idle
+/// between runs.
 fn by_the_clock(spec: &mut ServiceSpec, chance: &mut Chance) {
     if chance.percent(80) {
         spec.task.container.image = format!("done:{}", chance.below(4));
@@ -170,7 +172,7 @@ fn node_loss(chance: &mut Chance) -> NodeLoss {
     }
 }
 
-/// Few services wait for others, and none in a circle.
+/// Occasionally adds a dependency on another service, without creating cycles.
 fn depends_on(name: &str, chance: &mut Chance) -> Vec<Dependency> {
     let condition = [Condition::Started, Condition::Healthy, Condition::Completed][chance.index(3)];
     let service = service(chance);
@@ -211,7 +213,7 @@ fn drain(chance: &mut Chance) -> NodeEdit {
     NodeEdit::Drain(chance.within(1..=3), within)
 }
 
-/// What a client thinks of, in view of what there is.
+/// Returns a random operation that suits the current state.
 pub(crate) fn wish(view: &View, chance: &mut Chance) -> Option<Wish> {
     use cluster_types::{Availability, NetworkSpec, Role, Steer};
     if chance.percent(20) {
@@ -235,7 +237,7 @@ pub(crate) fn wish(view: &View, chance: &mut Chance) -> Option<Wish> {
         63..=65 => Wish::Steer(name, Steer::Promote),
         66..=69 => Wish::CreateNetwork(NetworkSpec {
             name: network,
-            // Few addresses, so that they are used up.
+            // The subnet is small, so that it runs out of addresses.
             subnet: format!("10.{}.0.0/27", 1 + chance.below(NETWORKS)).parse().ok(),
             attachable: true,
             ..NetworkSpec::default()

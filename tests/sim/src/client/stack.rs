@@ -1,5 +1,7 @@
-//! Random states of one stack: a database with a volume, a migration that must complete before the application starts, and a site before it.
-//! Each service says its release in a label, so that anybody sees to which deploy it belongs.
+//! Random deployments of one stack: a database with a volume, a migration job that must complete
+//! before the application starts, and a web frontend.
+//!
+//! Each service has a release label, which shows the deployment that it came from.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +13,13 @@ use cluster_types::{Condition, Dependency, FailureAction, NamedAttachment, Netwo
 use super::data::{self, Data};
 use super::wish::Wish;
 
-/// The label with the release.
+/// The label that holds a service's release.
 pub(crate) const RELEASE: &str = "release";
 
 const STACK: &str = "shop";
 const SERVICES: [&str; 4] = ["db", "migrate", "app", "web"];
 
-/// One of its services.
+/// Returns the name of a random service of the stack.
 pub(super) fn service(chance: &mut Chance) -> String {
     name(SERVICES[chance.index(SERVICES.len())])
 }
@@ -39,7 +41,7 @@ fn random(service: &str, view: &View, chance: &mut Chance) -> ServiceWish {
     let mut spec = ServiceSpec { name: name(service), labels: BTreeMap::from(labels), ..ServiceSpec::default() };
     let kind = if service == "migrate" { "done" } else { "web" };
     spec.task.container.image = format!("{kind}:{release}");
-    // A rollback would be another deploy that nobody asked for.
+    // An automatic rollback would change the release without a client's request.
     spec.update.failure_action = if chance.percent(50) { FailureAction::Pause } else { FailureAction::Continue };
     let waits_for = |service, condition| vec![Dependency { service: name(service), condition }];
     match service {
@@ -55,12 +57,13 @@ fn random(service: &str, view: &View, chance: &mut Chance) -> ServiceWish {
         _ => spec.depends_on = waits_for("app", Condition::Started),
     }
     let network = NamedAttachment { network: name("default"), aliases: vec![service.to_owned()], address: None };
-    // Later releases of the database's image declare a volume, which running replicas get on their own nodes.
+    // Later releases of the database's image declare a volume, which is created on the nodes of the
+    // running replicas.
     let declared = (service == "db" && release != "0").then(|| "/var/log/db".to_owned());
     ServiceWish { spec, networks: vec![network], keeps_scale: true, image_volumes: Some(declared.into_iter().collect()) }
 }
 
-/// The services with their releases.
+/// Formats the services with their releases.
 pub(super) fn print(wish: &StackWish) -> String {
     let release = |service: &ServiceWish| service.spec.labels.get(RELEASE).cloned().unwrap_or_default();
     let services: Vec<String> = wish.services.iter().map(|service| format!("{}:{}", service.spec.name, release(service))).collect();

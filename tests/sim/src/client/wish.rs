@@ -1,4 +1,4 @@
-//! What a client may want, as data: the same when it is asked again.
+//! The operations that clients request. They are plain data, so a retry sends the same operation.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use cluster_types::{
 
 use super::data::Data;
 
-/// See the module.
+/// An operation that a client requests.
 #[derive(Debug, Clone)]
 pub(crate) enum Wish {
     Create(Box<ServiceSpec>),
@@ -21,59 +21,59 @@ pub(crate) enum Wish {
     Steer(String, Steer),
     CreateNetwork(NetworkSpec),
     RemoveNetwork(String),
-    /// A node asks for a block of a network, under the number of a loan.
+    /// A node leases an address block of a network, with the given lease id.
     Borrow(NodeId, String, u64),
     GiveBack(NodeId, u64),
-    /// It says a name for the first address of a block.
+    /// A node publishes a DNS name for the first address of a block.
     TellName(NodeId, NetworkId, u32),
     Node(NodeId, NodeEdit),
     RemoveNode(NodeId),
-    /// Running tasks are to move until they are spread evenly.
+    /// Spreads running tasks evenly over the nodes.
     Rebalance,
     Join(NodeId, Box<NodeDescription>),
-    /// Something of a secret or config with a name.
+    /// Acts on the named secret or config.
     Value(ValueKind, String, ValueDeed),
-    /// Something of the images that the cluster keeps.
+    /// Acts on the cluster's images.
     Image(ImageDeed),
-    /// With its data, or only what the state knows of it.
+    /// Removes a volume. If the flag is set, only its record is removed and the data stays.
     RemoveVolume(String, bool),
-    /// Volumes are to be on another node, with what uses them.
+    /// Moves volumes, and the tasks that use them, to another node.
     MoveVolumes(Vec<String>, NodeId),
-    /// A stack is to be so.
+    /// Deploys a stack.
     Deploy(Box<stack::Wish>),
 }
 
-/// What is to become of a secret or config.
+/// An action on a secret or config.
 #[derive(Debug, Clone)]
 pub(crate) enum ValueDeed {
     Create(String),
-    /// Another version, which the services get that use it, or do not.
+    /// Adds a version. If the flag is set, the services that use it are updated afterwards.
     Write(String, bool),
-    /// All services that use it get the newest version.
+    /// Updates all services that use it to the latest version.
     Renew,
     Remove,
 }
 
-/// What is to become of images. All are of one repository; a number says which content is meant.
+/// An action on images. All images are in one repository, and a number identifies each content.
 #[derive(Debug, Clone)]
 pub(crate) enum ImageDeed {
     Push {
         tag: String,
         content: u64,
     },
-    /// A host that was taken over says that content needs something else than it does.
+    /// A compromised host publishes a manifest with a false list of blobs.
     Belie {
         tag: String,
         content: u64,
     },
     RemoveTag(String),
-    /// With all its tags.
+    /// Removes a manifest with all its tags.
     Remove(u64),
-    /// What nothing names goes.
+    /// Removes the unreferenced manifests.
     Prune,
 }
 
-/// A change of a service's spec.
+/// A change to a service's spec.
 #[derive(Debug, Clone)]
 pub(crate) enum SpecEdit {
     Replicas(u64),
@@ -90,12 +90,12 @@ pub(crate) enum SpecEdit {
     Values(Vec<ValueMount>),
     Data(Data),
     DependsOn(Vec<Dependency>),
-    /// Whose network its containers have.
+    /// Sets the containers' network mode.
     Network(NetworkMode),
 }
 
 impl Wish {
-    /// What the same command does next.
+    /// Returns the operation that the same command performs next, if any.
     pub(super) fn next(&self) -> Option<Self> {
         match self {
             Self::Value(kind, name, ValueDeed::Write(_, true)) => Some(Self::Value(*kind, name.clone(), ValueDeed::Renew)),
@@ -104,14 +104,15 @@ impl Wish {
     }
 }
 
-/// A change of a node's spec.
+/// A change to a node's spec.
 #[derive(Debug, Clone)]
 pub(crate) enum NodeEdit {
     Availability(Availability),
-    /// Drained, so many tasks of a service at a time; what has not moved after so long is stopped.
+    /// Drains the node, with a limit on concurrent moves per service and an optional deadline.
     Drain(u64, Option<Duration>),
     Zone(Option<String>),
-    /// Promoted or demoted. Its seat among the managers is another simulator's affair: here it is what constraints ask for.
+    /// Promotes or demotes the node. Only constraints use the role here; the Raft simulator covers
+    /// membership changes.
     Role(Role),
 }
 

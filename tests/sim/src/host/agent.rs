@@ -1,4 +1,4 @@
-//! The agent's process: all that is gone when it is killed.
+//! The in-memory state of a simulated agent, which is lost when it is killed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,49 +12,49 @@ use crate::clock::SlewedClock;
 use crate::errand::Errand;
 use crate::event::Stream;
 
-/// See the module.
+/// A simulated agent process.
 pub(crate) struct Agent {
-    /// Tells this start from others.
+    /// Distinguishes this process from earlier ones.
     pub(super) nonce: u64,
     pub(super) clock: SlewedClock,
     pub(super) fence: Fence,
     pub(super) link: Link,
-    /// Who is asked next.
+    /// The manager to try next.
     pub(super) named: Option<usize>,
     pub(super) failures: u32,
-    /// How often in a row a leader said that the node was removed.
+    /// The number of consecutive responses that reported the node as removed.
     pub(super) removals: u32,
     pub(super) reports: Reports,
     pub(super) held: BTreeMap<TaskId, HeldTask>,
-    /// Secrets and configs of tasks that are to start.
+    /// The secrets and configs of tasks that have not started yet.
     pub(super) values: Items<NodeValue>,
-    /// Images that it fetches for tasks to come.
+    /// The images to prefetch for upcoming tasks.
     pub(super) ahead: Items<ImageAhead>,
-    /// Containers that no record knows.
+    /// The containers that have no record in the task store.
     pub(super) strays: BTreeSet<TaskId>,
     pub(super) ready: BTreeSet<TaskId>,
     pub(super) unsaved: Vec<Record>,
     pub(super) unsaved_matters: bool,
-    /// What is being saved, with what follows.
+    /// The round that is being saved, with the actions that follow it.
     pub(super) round: Option<Round>,
     pub(super) is_woken: bool,
     pub(super) incarnation: u64,
-    /// Views that the data path has not taken in yet.
+    /// The network views that have not been applied yet.
     pub(super) views: Vec<(Version, Delivery<ViewItem>)>,
-    /// What the data path has, for the session to acknowledge.
+    /// The version of the applied network view, which the session acknowledges.
     pub(super) viewed: Option<Version>,
-    /// When all containers are looked at.
+    /// The time of the next inspection of all containers.
     pub(super) survey_at: u64,
     pub(super) report_at: Option<u64>,
-    /// What it does for callers.
+    /// The relay requests in progress.
     pub(super) jobs: BTreeMap<Errand, Job>,
 }
 
-/// How it stands with the managers.
+/// The state of the agent's connection to the managers.
 pub(crate) enum Link {
-    /// It waits until then.
+    /// Waiting until this time before the next attempt.
     Searches(u64),
-    /// It has said hello and waits for the answer, at most until then.
+    /// Waiting for the response to a hello, until a deadline.
     Opens {
         stream: Stream,
         until: u64,
@@ -71,7 +71,7 @@ pub(crate) struct Open {
     pub(crate) beat_at: u64,
 }
 
-/// What came of stepping the tasks that were ready.
+/// The result of stepping the tasks that were ready.
 #[derive(Default)]
 pub(super) struct Round {
     pub(super) records: Vec<Record>,
@@ -110,7 +110,7 @@ impl Agent {
         }
     }
 
-    /// Takes over from an earlier life of the agent.
+    /// Adopts the tasks of the previous agent process.
     pub(super) fn adopt(&mut self, contents: Contents, mut present: BTreeSet<TaskId>, boot: u64) {
         let rebooted = contents.boot != 0 && contents.boot != boot;
         for (task, Known { assignment, memory }) in contents.tasks {
@@ -139,7 +139,7 @@ impl Agent {
         }
     }
 
-    /// The open session.
+    /// Returns the open session, if any.
     pub(super) fn open(&mut self) -> Option<&mut Open> {
         if let Link::Open(open) = &mut self.link { Some(open) } else { None }
     }
@@ -148,17 +148,17 @@ impl Agent {
         matches!(self.link, Link::Open(_))
     }
 
-    /// The secrets and configs in its memory.
+    /// Returns the secrets and configs in memory.
     pub(crate) fn values(&self) -> &Items<NodeValue> {
         &self.values
     }
 
-    /// The images that it fetches for tasks to come.
+    /// Returns the images that are being prefetched.
     pub(crate) fn ahead(&self) -> &Items<ImageAhead> {
         &self.ahead
     }
 
-    /// Whether all that a container gets is there.
+    /// Returns whether all secrets and configs of a task have arrived.
     pub(super) fn has_values(&self, assignment: &TaskAssignment) -> bool {
         assignment.spec.container.values.iter().all(|mount| {
             let key = |task| ValueKey { object: mount.object, number: mount.number, task };
@@ -166,12 +166,12 @@ impl Agent {
         })
     }
 
-    /// How much waits in it, for the bounds of queues.
+    /// Returns the number of queued items, for the check on queue sizes.
     pub(crate) fn waiting(&self) -> usize {
         self.reports.len() + self.views.len() + self.unsaved.len()
     }
 
-    /// What is under way, for people.
+    /// Describes the work in progress, or returns `None` if the agent is idle and connected.
     pub(crate) fn does(&self) -> Option<String> {
         let busy = self.held.values().filter(|held| held.busy.is_some()).count();
         let (reports, views) = (self.reports.len(), self.views.len());
@@ -179,7 +179,7 @@ impl Agent {
         let rests = (busy, reports, views, saves) == (0, 0, 0, false) && self.is_in_session();
         (!rests).then(|| {
             let session = if self.is_in_session() { "a" } else { "no" };
-            format!("has {session} session, {busy} busy tasks, {reports} reports and {views} views under way, and saves: {saves}")
+            format!("has {session} session, {busy} busy tasks, {reports} pending reports and {views} pending views (saving: {saves})")
         })
     }
 }

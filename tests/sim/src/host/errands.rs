@@ -1,4 +1,4 @@
-//! What the agent does for callers, with the folders of volumes. As `errands.rs` of the agent and `volumes/transfer.rs` of the runtime.
+//! Models how the agent and the runtime handle relay requests for volumes.
 
 use super::Host;
 use crate::context::Context;
@@ -6,24 +6,24 @@ use crate::errand::{Deed, Errand, Word};
 use crate::event::Event;
 use crate::fault::Class;
 
-/// Something that takes a while.
+/// A volume transfer in progress.
 pub(super) enum Job {
-    /// All that is in a folder is read.
+    /// The directory is being read.
     Packs(String, u64),
-    /// It waits for what comes into a folder.
+    /// The import is waiting for data.
     Awaits(String),
-    /// That is written aside, and has no name yet.
+    /// The data is being written to a temporary directory.
     Writes(String, u64),
 }
 
 impl Host {
-    /// A leader has something to do. The agent comes to it.
+    /// Handles a connect-back request by connecting to the leader.
     pub(super) fn summoned(&mut self, errand: Errand, context: &mut Context) {
         context.errands.comes(errand, self.life);
         context.tell_errand(errand, false, Word::Comes);
     }
 
-    /// The other side of an errand says something.
+    /// Handles a message from the manager.
     pub(crate) fn hear_errand(&mut self, errand: Errand, word: Word, context: &mut Context) {
         match word {
             Word::Begins => {
@@ -44,7 +44,7 @@ impl Host {
         }
     }
 
-    /// Nobody waits for it any more.
+    /// Closes a relay connection whose caller has gone.
     pub(crate) fn drop_errand(&mut self, errand: Errand, context: &mut Context) {
         context.errands.close(errand);
         if let Some(agent) = &mut self.agent {
@@ -81,7 +81,7 @@ impl Host {
         Ok(())
     }
 
-    /// What is on its way into a volume goes with it.
+    /// Fails the imports into a volume that is being deleted.
     fn stop_what_comes(&mut self, name: &str, context: &mut Context) {
         let Some(agent) = &mut self.agent else { return };
         let comes = |job: &mut Job| matches!(job, Job::Awaits(of) | Job::Writes(of, _) if of == name);
@@ -96,7 +96,7 @@ impl Host {
         context.after(millis, Event::Copied { host: self.index, life: self.life, errand });
     }
 
-    /// All was read, or written: then the folder gets its name.
+    /// Completes an export or import. An imported directory is renamed into place.
     pub(crate) fn copied(&mut self, errand: Errand, context: &mut Context) {
         let Some(job) = self.agent.as_mut().and_then(|agent| agent.jobs.remove(&errand)) else { return };
         let word = match job {
@@ -123,7 +123,7 @@ impl Host {
         Ok(())
     }
 
-    /// Whether other data may come into a folder.
+    /// Checks that data may be imported into a volume's directory.
     fn may_take(&self, name: &str) -> Result<(), String> {
         if self.uses(name) {
             return Err("a container uses the volume".to_owned());

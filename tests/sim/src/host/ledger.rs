@@ -1,5 +1,5 @@
-//! What an agent has saved: records in order, of which the first ones are synced. What was written and not synced survives the agent, not
-//! the power.
+//! A model of the agent's task store: a sequence of records, of which a prefix is synced. Unsynced
+//! records survive an agent crash, but may not survive a power loss.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use cluster_seeds::Chance;
 use cluster_task::{Fence, TaskMemory};
 use cluster_types::{TaskAssignment, TaskId};
 
-/// One thing that is saved.
+/// One record in the store.
 #[derive(Debug, Clone)]
 pub(crate) enum Record {
     Boot(u64),
@@ -19,7 +19,7 @@ pub(crate) enum Record {
     Forgotten(TaskId),
 }
 
-/// What the records come to.
+/// The state that results from applying the records.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Contents {
     pub(crate) boot: u64,
@@ -27,7 +27,7 @@ pub(crate) struct Contents {
     pub(crate) tasks: BTreeMap<TaskId, Known>,
 }
 
-/// What is known of a task.
+/// The stored state of one task.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Known {
     pub(crate) assignment: Option<Arc<TaskAssignment>>,
@@ -54,7 +54,7 @@ impl Contents {
     }
 }
 
-/// See the module.
+/// The synced contents and the unsynced records.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     synced: Contents,
@@ -62,7 +62,7 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    /// Writes records, and syncs all that was written when they must be `durable`.
+    /// Appends records. If `durable` is set, also syncs everything written so far.
     pub(crate) fn append(&mut self, records: impl IntoIterator<Item = Record>, durable: bool) {
         self.tail.extend(records);
         if durable {
@@ -70,13 +70,14 @@ impl Ledger {
         }
     }
 
-    /// Some of what was not synced is gone.
+    /// Discards a random suffix of the unsynced records.
     pub(crate) fn lose_power(&mut self, chance: &mut Chance) {
         let survive = chance.index(self.tail.len() + 1);
         self.tail.drain(..).take(survive).for_each(|record| self.synced.apply(record));
     }
 
-    /// All that was written, as a new agent reads it: what is only of use to the process that wrote it is left out.
+    /// Returns all written data as a new agent would read it, without the fields that only the
+    /// writing process uses.
     pub(crate) fn read(&mut self) -> Contents {
         self.tail.drain(..).for_each(|record| self.synced.apply(record));
         let mut contents = self.synced.clone();
@@ -86,12 +87,12 @@ impl Ledger {
         contents
     }
 
-    /// What of a task survives a power cut.
+    /// Returns the state of a task that would survive a power loss.
     pub(crate) fn saved(&self, task: TaskId) -> Option<&Known> {
         self.synced.tasks.get(&task)
     }
 
-    /// The fence that survives a power cut.
+    /// Returns the fence that would survive a power loss.
     pub(crate) fn saved_fence(&self) -> Fence {
         self.synced.fence
     }
@@ -100,13 +101,13 @@ impl Ledger {
         self.read().fence
     }
 
-    /// The disk is new: the node has joined again.
+    /// Erases the store, for a node that rejoins with a new disk.
     pub(crate) fn clear(&mut self) {
         *self = Self::default();
     }
 }
 
-/// The part of a memory that survives a restart.
+/// Returns the part of a task's state that survives a restart.
 fn restored(memory: &TaskMemory) -> TaskMemory {
     let mut restored = TaskMemory::default();
     restored.status = memory.status.clone();

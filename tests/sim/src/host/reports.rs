@@ -1,13 +1,14 @@
-//! What is still to be told to the managers: of each task the newest status, until it is in their log. As `reports.rs` of the agent.
+//! Models the agent's report queue, which holds the latest status of each task until it is
+//! committed.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_types::{TaskId, TaskState, TaskStatus};
 
-/// Statuses in one report.
+/// The maximum number of statuses in one report.
 const MOST: usize = 200;
 
-/// See the module.
+/// The statuses that are unsent or unconfirmed.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
     waiting: BTreeMap<TaskId, TaskStatus>,
@@ -41,7 +42,8 @@ impl Reports {
         }
     }
 
-    /// A new session begins: what the last one left unconfirmed is sent again, unless there is something newer.
+    /// Requeues the statuses that the previous session left unconfirmed, unless a newer status
+    /// exists.
     pub(crate) fn restart(&mut self) {
         self.committed = 0;
         while let Some((task, status)) = self.sent.pop_back() {
@@ -58,7 +60,8 @@ impl Reports {
     }
 }
 
-/// How long a status waits for the next: a task in some states goes on by itself at once.
+/// Returns how long to delay a status, in milliseconds. Transient states wait longer, because
+/// another status follows soon.
 pub(crate) fn patience(state: TaskState) -> u64 {
     match state {
         TaskState::Assigned | TaskState::Accepted | TaskState::Preparing | TaskState::Starting => 250,

@@ -1,4 +1,5 @@
-//! One round of the worker: step, save, report, act. Each in a step of its own, so that the agent may die in between.
+//! One round of the agent's worker: step the tasks, save, report and act. Each phase is a separate
+//! event, so the agent can be killed between them.
 
 use std::time::Duration;
 
@@ -13,17 +14,17 @@ use crate::context::Context;
 use crate::event::Event;
 use crate::fault::Class;
 
-/// After which a start is tried again that could not be.
+/// The delay before retrying a start that had to wait.
 const RETRY: Duration = Duration::from_secs(1);
 
 impl Host {
-    /// Steps the tasks that are ready, and begins to save what came of it.
+    /// Steps the tasks that are ready, and starts saving the results.
     pub(crate) fn work(&mut self, context: &mut Context) {
         let Some(agent) = &mut self.agent else { return };
         let now = agent.clock.read(context.now, self.wall);
         agent.is_woken = false;
         if agent.round.is_some() {
-            // The end of the save makes another round.
+            // Another round starts when the save completes.
             return;
         }
         let mut round = Round::default();
@@ -52,7 +53,7 @@ impl Host {
         context.after(millis, Event::Saved { host: self.index, life: self.life });
     }
 
-    /// What was to be saved is: reports go out, actions begin.
+    /// Completes the save, then sends the reports and starts the actions.
     pub(crate) fn saved(&mut self, context: &mut Context) {
         let Some(agent) = &mut self.agent else { return };
         let Some(round) = &mut agent.round else { return };
@@ -66,7 +67,7 @@ impl Host {
         }
     }
 
-    /// Reports and begins the actions of the round.
+    /// Queues the round's reports and starts its actions.
     fn act(&mut self, context: &mut Context) {
         let Some(agent) = &mut self.agent else { return };
         let Some(round) = &mut agent.round else { return };
@@ -95,8 +96,9 @@ impl Host {
         }
     }
 
-    /// A container whose secrets are not there waits: after a restart of the agent they come with the next session. So does one that would write to
-    /// a volume beside one that is to stop.
+    /// Returns whether a container's start must be delayed. That is the case if its secrets are
+    /// missing, which after an agent restart lasts until the next session, or if a stopping
+    /// container still writes to its volume.
     fn must_wait(&mut self, task: TaskId, context: &Context) -> bool {
         let Some(agent) = &mut self.agent else { return false };
         let assignment = agent.held.get(&task).and_then(|held| held.assignment.clone());
@@ -108,7 +110,7 @@ impl Host {
         waits
     }
 
-    /// A check of a container ends.
+    /// Handles the end of a container's probe.
     pub(crate) fn probed(&mut self, task: TaskId, check: Check, context: &mut Context) {
         let verdict = self.runtime.probe(task, context.now);
         let Some(agent) = &mut self.agent else { return };
@@ -119,7 +121,7 @@ impl Host {
         self.wake_worker(context);
     }
 
-    /// The runtime does what it was asked.
+    /// Performs an action in the runtime.
     pub(crate) fn effect(&mut self, task: TaskId, action: Action, life: u64, context: &mut Context) {
         let all_good = context.weather.is_fair;
         let now = self.wall.now(context.now);
@@ -181,7 +183,7 @@ impl Host {
         outcome
     }
 
-    /// A container ends.
+    /// Handles the exit of a container.
     pub(crate) fn exit(&mut self, task: TaskId, code: i32, context: &mut Context) {
         let now = self.wall.now(context.now);
         if !self.runtime.exit(task, code, now) {
@@ -190,13 +192,14 @@ impl Host {
         self.write(task, context);
         context.watch.stopped(self.index, task);
         context.say(&format!("host {}: container {} ends with {code}", self.index, task.short()));
-        // A rare event gets lost: the agent looks at all containers from time to time.
+        // The notification is occasionally lost. The agent's periodic inspection then detects the
+        // exit.
         if context.weather.is_fair || !context.chance.percent(1) {
             context.soon(0..=3, Event::Notice { host: self.index, life: self.life, task });
         }
     }
 
-    /// An action or a look ended.
+    /// Handles the end of an action or inspection.
     pub(crate) fn finished(&mut self, task: TaskId, acted: Option<(Action, Outcome)>, context: &mut Context) {
         let observed = self.runtime.observe(task);
         let Some(agent) = &mut self.agent else { return };
@@ -210,7 +213,7 @@ impl Host {
 }
 
 impl Agent {
-    /// One task has its turn. Whether its container must be looked at.
+    /// Steps one task. Returns whether its container must be inspected.
     fn look_at(&mut self, task: TaskId, now: Timestamp, round: &mut Round) -> bool {
         let Some(held) = self.held.get_mut(&task) else { return false };
         let turn = held.turn(now);

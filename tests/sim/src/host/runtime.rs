@@ -1,8 +1,10 @@
-//! The containers of a machine. They live without the agent, and end with the machine's power.
+//! A simulated container runtime. Containers keep running without the agent, and stop when the
+//! machine loses power.
 //!
-//! How a container behaves follows from its image: `crash` ends with code 1 after a while, `done` with 0, `bad` cannot be started, `lost`
-//! has no image in any registry; others run until they are stopped. One with checks fails them for a moment after its start, and while it is
-//! ill. When the trouble ends, all images are good ones and nobody is ill.
+//! The image name determines a container's behavior: `crash` exits with code 1 after a while,
+//! `done` exits with 0, `bad` fails to start, and `lost` is not in any registry. Other images run
+//! until they are stopped. A container's checks fail briefly after it starts, and while a fault
+//! makes it unhealthy. Once fault injection ends, all images work and all containers are healthy.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,13 +13,13 @@ use cluster_seeds::Chance;
 use cluster_task::{Outcome, Verdict};
 use cluster_types::{Checks, ContainerPhase, ContainerSpec, ContainerStatus, Observed, TaskAssignment, TaskId, Timestamp};
 
-/// See the module.
+/// The containers of one machine.
 #[derive(Debug, Default)]
 pub(crate) struct Runtime {
     containers: BTreeMap<TaskId, Container>,
-    /// How often each task's container was started, over all its lives.
+    /// The total number of times that each task's container was started.
     starts: BTreeMap<TaskId, u64>,
-    /// Whether no registry answers.
+    /// Whether all registries are unreachable.
     pub(crate) has_no_images: bool,
 }
 
@@ -27,15 +29,15 @@ pub(crate) struct Container {
     pub(crate) assignment: Arc<TaskAssignment>,
     pub(crate) observed: Observed,
     pub(crate) is_stopping: bool,
-    /// It fails its checks until then, in virtual time.
+    /// The virtual time until which the container fails its checks.
     ill_until: u64,
 }
 
-/// What a container does by itself once it runs.
+/// The behavior of a running container that is not stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fate {
     Runs,
-    /// It ends after so many milliseconds.
+    /// Exits after this many milliseconds, with this code.
     Ends(u64, i32),
 }
 
@@ -52,7 +54,7 @@ impl Runtime {
         self.containers.get(&task).map(|container| container.observed.clone()).unwrap_or_default()
     }
 
-    /// The containers that run.
+    /// Returns the running containers.
     pub(crate) fn running(&self) -> impl Iterator<Item = (TaskId, &Container)> {
         let runs = |(_, container): &(&TaskId, &Container)| container.observed.phase == ContainerPhase::Running;
         self.containers.iter().filter(runs).map(|(task, container)| (*task, container))
@@ -62,7 +64,7 @@ impl Runtime {
         self.starts.get(&task).copied().unwrap_or_default()
     }
 
-    /// Fetches the image and makes the root file system.
+    /// Simulates pulling the image and creating the root file system.
     pub(crate) fn prepare(&mut self, assignment: Option<&Arc<TaskAssignment>>, all_good: bool) -> (Outcome, bool) {
         let Some(assignment) = assignment else { return (Outcome::Done, false) };
         if self.containers.contains_key(&assignment.task) {
@@ -80,12 +82,12 @@ impl Runtime {
         (Outcome::Done, false)
     }
 
-    /// Whether the container runs whose network it shares, if it shares one.
+    /// Returns whether the container's network parent is running, or `true` if it has none.
     fn has_companion(&self, assignment: &TaskAssignment) -> bool {
         assignment.beside.is_none_or(|other| self.observe(other).phase == ContainerPhase::Running)
     }
 
-    /// Starts a prepared container. What it will do, when it was really started now.
+    /// Starts a prepared container. Also returns its behavior if this call started it.
     pub(crate) fn start(&mut self, task: TaskId, all_good: bool, now: Timestamp, chance: &mut Chance) -> (Outcome, Option<Fate>) {
         let Some(container) = self.containers.get_mut(&task) else { return (Outcome::Failed("there is no container".to_owned()), None) };
         if container.observed.phase != ContainerPhase::Prepared {
@@ -107,7 +109,7 @@ impl Runtime {
         (Outcome::Done, Some(fate))
     }
 
-    /// What a check says of a container now.
+    /// Returns the current result of a container's check.
     pub(crate) fn probe(&self, task: TaskId, now: u64) -> Verdict {
         match self.containers.get(&task).filter(|container| container.observed.phase == ContainerPhase::Running) {
             Some(container) if now < container.ill_until => Verdict::Failed("it is ill".to_owned()),
@@ -116,24 +118,24 @@ impl Runtime {
         }
     }
 
-    /// The running containers that have a check.
+    /// Returns the running containers that have a check.
     pub(crate) fn checked(&self) -> Vec<TaskId> {
         self.running().filter(|(_, container)| *container.observed.checks != Checks::default()).map(|(task, _)| task).collect()
     }
 
-    /// A container fails its checks until then.
+    /// Makes a container fail its checks until the given time.
     pub(crate) fn sicken(&mut self, task: TaskId, until: u64) {
         if let Some(container) = self.containers.get_mut(&task) {
             container.ill_until = until;
         }
     }
 
-    /// Nobody is ill any more.
+    /// Makes all containers pass their checks.
     pub(crate) fn cure(&mut self) {
         self.containers.values_mut().for_each(|container| container.ill_until = 0);
     }
 
-    /// Asks a container to stop. Whether it runs.
+    /// Asks a container to stop. Returns whether it is running.
     pub(crate) fn stop(&mut self, task: TaskId) -> bool {
         let Some(container) = self.containers.get_mut(&task) else { return false };
         container.is_stopping = true;
@@ -146,7 +148,7 @@ impl Runtime {
         runs
     }
 
-    /// A container ends. Whether it ran.
+    /// Marks a container as exited. Returns whether it was running.
     pub(crate) fn exit(&mut self, task: TaskId, code: i32, now: Timestamp) -> bool {
         let Some(container) = self.containers.get_mut(&task) else { return false };
         if container.observed.phase != ContainerPhase::Running {
@@ -157,7 +159,8 @@ impl Runtime {
         true
     }
 
-    /// The power goes: of some containers the end is not known, of some nothing is left. The tasks that ran.
+    /// Simulates a power loss, after which some containers have no exit status and others have
+    /// disappeared. Returns the tasks that were running.
     pub(crate) fn lose_power(&mut self, chance: &mut Chance) -> Vec<TaskId> {
         let running: Vec<TaskId> = self.running().map(|(task, _)| task).collect();
         for task in &running {
@@ -171,7 +174,7 @@ impl Runtime {
         running
     }
 
-    /// The machine's disk is new.
+    /// Removes all containers, as on a new disk.
     pub(crate) fn clear(&mut self) {
         self.containers.clear();
     }

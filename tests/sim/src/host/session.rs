@@ -1,4 +1,5 @@
-//! The agent's session: finds the leader, keeps one session open, obeys no older leader.
+//! Models the agent's session: it finds the leader, keeps one session open and rejects older
+//! leaders.
 
 use std::collections::BTreeMap;
 
@@ -13,15 +14,15 @@ use crate::context::Context;
 use crate::event::{Event, Stream};
 use crate::link::{Down, DownItem, Up};
 
-/// Between two looks at the timers.
+/// The interval between timer checks.
 const TICK: u64 = 100;
-/// How long a manager may take to open a session.
+/// The timeout for a manager to open a session.
 const PATIENCE: u64 = 1_500;
-/// Longest pause between two managers that did not answer.
+/// The maximum delay between connection attempts.
 const PAUSE: u64 = 2_000;
-/// Between two looks at all containers.
+/// The interval between inspections of all containers.
 const SURVEY: u64 = 60_000;
-/// So often in a row a leader must say that a node was removed.
+/// The number of consecutive responses that must report the node as removed.
 const REMOVALS: u32 = 3;
 
 impl Host {
@@ -60,7 +61,7 @@ impl Host {
         context.say_up(stream, Up::Hello { node, nonce: agent.nonce, boot, description: Box::new(description) });
     }
 
-    /// Ends the session, or the try of one.
+    /// Closes the session, or aborts the attempt to open one.
     pub(super) fn leave(&mut self, why: &str, context: &mut Context) {
         let Some(agent) = &mut self.agent else { return };
         let Some(stream) = agent.stream() else { return };
@@ -74,7 +75,7 @@ impl Host {
         agent.link = Link::Searches(context.now + context.chance.within(pause / 2..=pause));
     }
 
-    /// A manager's message.
+    /// Handles a message from a manager.
     pub(crate) fn hear(&mut self, stream: Stream, message: &Down, context: &mut Context) {
         let Some(agent) = &mut self.agent else { return };
         if agent.stream() != Some(stream) {
@@ -114,7 +115,7 @@ impl Host {
         }
     }
 
-    /// Whether a message may be obeyed, by its stamp. The first one opens the session.
+    /// Checks a message's session stamp. The first message opens the session.
     fn admit(&mut self, stream: Stream, message: &Down, context: &mut Context) -> Result<(), String> {
         let Some(agent) = &mut self.agent else { return Ok(()) };
         let stamp = message.stamp;
@@ -152,7 +153,8 @@ impl Host {
         self.report_within(cluster_types::TaskState::Running, context);
     }
 
-    /// A leader says that the node was removed. Said often enough, all its containers are stopped.
+    /// Handles a leader's response that the node was removed. After enough such responses, stops
+    /// all containers.
     fn removed(&mut self, context: &mut Context) {
         let Some(agent) = &mut self.agent else { return };
         agent.removals += 1;
@@ -166,13 +168,13 @@ impl Host {
         self.leave("the node was removed", context);
     }
 
-    /// Has the data path take in the views that wait.
+    /// Schedules applying the next pending network view.
     fn take_view(&mut self, context: &mut Context) {
         let millis = self.takes(1..=12, context);
         context.after(millis, Event::Viewed { host: self.index, life: self.life });
     }
 
-    /// The data path has taken the oldest view in that waits.
+    /// Applies and acknowledges the oldest pending network view.
     pub(crate) fn viewed(&mut self, context: &mut Context) {
         let Some(agent) = &mut self.agent else { return };
         if agent.views.is_empty() {
@@ -188,7 +190,7 @@ impl Host {
         }
     }
 
-    /// Has a report sent when a status of a task in this state has waited long enough.
+    /// Schedules a report after the delay that applies to a task in `state`.
     pub(super) fn report_within(&mut self, state: cluster_types::TaskState, context: &mut Context) {
         let Some(agent) = &mut self.agent else { return };
         let at = context.now + patience(state);

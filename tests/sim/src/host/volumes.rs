@@ -1,4 +1,5 @@
-//! The folders that a machine keeps for containers, by name. They outlive the containers and a power cut, and go with the disk.
+//! A machine's simulated volume directories. They survive container removal and power loss, and are
+//! lost only with the disk.
 
 use std::collections::BTreeMap;
 
@@ -8,15 +9,17 @@ use super::Host;
 use crate::context::Context;
 use crate::errand::Errand;
 
-/// What one folder has more than another that began as the same: how often it was written to.
+/// The part of a directory's content number below this value counts writes. The rest identifies the
+/// directory.
 const WRITES: u64 = 1 << 20;
 
-/// See the module. What is in a folder is a number that no other has, but copies of it. It grows with each write.
+/// The directories by name. Each content is a number that only its copies share, and that increases
+/// with each write.
 #[derive(Debug, Default)]
 pub(crate) struct Volumes(BTreeMap<String, u64>);
 
 impl Volumes {
-    /// The machine's disk is new.
+    /// Removes all directories, as on a new disk.
     pub(crate) fn clear(&mut self) {
         self.0.clear();
     }
@@ -33,14 +36,14 @@ impl Volumes {
         self.0.insert(name.to_owned(), data);
     }
 
-    /// Whether a folder is still the one that had this data, written to or not.
+    /// Returns whether the directory is the one that held `data`, regardless of later writes.
     pub(super) fn has_stayed(&self, name: &str, data: u64) -> bool {
         self.get(name).is_some_and(|now| now / WRITES == data / WRITES)
     }
 }
 
 impl Host {
-    /// A container gets its volumes, and writes to them: a folder that is missing is made.
+    /// Mounts a container's volumes, creating missing directories, and writes to them.
     pub(super) fn open_volumes(&mut self, task: TaskId, context: &mut Context) {
         for name in self.volumes_of(task) {
             let data = *self.volumes.0.entry(name.clone()).or_insert_with(|| context.chance.word() / WRITES * WRITES);
@@ -52,7 +55,8 @@ impl Host {
         self.write(task, context);
     }
 
-    /// A container writes to its volumes: as it starts, and before it ends.
+    /// Simulates a container's writes to its volumes, which happen at its start and before it
+    /// exits.
     pub(super) fn write(&mut self, task: TaskId, context: &mut Context) {
         for name in self.volumes_of(task) {
             if let Some(data) = self.volumes.0.get_mut(&name) {
@@ -62,7 +66,7 @@ impl Host {
         }
     }
 
-    /// The folder of a volume goes. One that a container uses stays.
+    /// Deletes a volume's directory. Fails if a container uses it.
     pub(super) fn delete_volume(&mut self, name: &str, errand: Errand, context: &mut Context) -> Result<(), String> {
         if self.uses(name) {
             return Err("a container uses it".to_owned());
@@ -74,7 +78,7 @@ impl Host {
         Ok(())
     }
 
-    /// What no host does: the volumes of a container go with it.
+    /// Deletes a container's volumes. Only a planted bug does this.
     pub(super) fn delete_volumes_of(&mut self, task: TaskId, context: &mut Context) {
         for name in self.volumes_of(task) {
             self.volumes.0.remove(&name);
@@ -82,7 +86,7 @@ impl Host {
         }
     }
 
-    /// Whether a container writes to a volume, or is to start with it.
+    /// Returns whether a running or prepared container uses the volume.
     pub(super) fn uses(&self, name: &str) -> bool {
         let is_used = |task: &TaskId| matches!(self.runtime.observe(*task).phase, ContainerPhase::Prepared | ContainerPhase::Running);
         self.runtime.tasks().filter(is_used).any(|task| self.volumes_of(task).iter().any(|used| used == name))

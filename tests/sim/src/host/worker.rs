@@ -1,4 +1,4 @@
-//! What the worker is told, and when it goes its round.
+//! Models how the agent's worker receives assignments and is woken.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::event::Event;
 
 impl Host {
-    /// The worker goes its round soon.
+    /// Schedules a round of the worker.
     pub(super) fn wake_worker(&mut self, context: &mut Context) {
         let millis = self.takes(0..=2, context);
         let Some(agent) = &mut self.agent else { return };
@@ -22,7 +22,7 @@ impl Host {
         }
     }
 
-    /// Wakes the worker when a task's time has come.
+    /// Wakes the worker if a task's timer has expired.
     pub(super) fn wake_due(&mut self, context: &mut Context) {
         let Some(agent) = &mut self.agent else { return };
         let now = agent.clock.read(context.now, self.wall);
@@ -34,7 +34,7 @@ impl Host {
         }
     }
 
-    /// What the node is to run.
+    /// Applies an update to the node's assignments.
     pub(super) fn assign(&mut self, delivery: &Delivery<TaskAssignment>, stamp: SessionStamp, context: &mut Context) {
         context.watch.obeyed(self.index, stamp);
         let Some(agent) = &mut self.agent else { return };
@@ -63,7 +63,7 @@ impl Host {
         self.wake_worker(context);
     }
 
-    /// A container changed.
+    /// Handles a notification that a container changed.
     pub(crate) fn notice(&mut self, task: TaskId, context: &mut Context) {
         let Some(held) = self.agent.as_mut().and_then(|agent| agent.held.get_mut(&task)) else { return };
         held.stale = true;

@@ -1,4 +1,5 @@
-//! I1: what was acknowledged is on a quorum and stays for ever. And what that stands on: one leader in a term, and one entry at an index.
+//! Invariant: an acknowledged request is stored on a quorum and is never lost. This relies on one
+//! leader per term and one entry per index, which are checked too.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,7 @@ use cluster_types::RequestId;
 
 use super::Found;
 
-/// The log as it was committed first.
+/// The log as it was first committed.
 #[derive(Default)]
 pub(super) struct Acknowledged {
     begins: u64,
@@ -21,23 +22,23 @@ impl Acknowledged {
 
     pub(super) fn elected(&mut self, manager: usize, term: u64) -> Found {
         match self.elected.insert(term, manager) {
-            Some(other) if other != manager => Err(format!("managers {other} and {manager} both lead in term {term}")),
+            Some(other) if other != manager => Err(format!("managers {other} and {manager} were both leaders in term {term}")),
             Some(_) | None => Ok(()),
         }
     }
 
-    /// Whether it is the first that applies the entry.
+    /// Records an applied entry. Returns whether this manager is the first to apply it.
     pub(super) fn applied(&mut self, manager: usize, index: u64, term: u64, request: Option<RequestId>) -> Result<bool, String> {
         let place = usize::try_from(index - self.begins - 1).unwrap_or(usize::MAX);
         match self.entries.get(place) {
             Some(known) if *known == (term, request) => Ok(false),
-            Some((known, _)) => Err(format!("manager {manager} applies an entry of term {term} at {index}, where one of {known} was")),
+            Some((known, _)) => Err(format!("manager {manager} applied an entry of term {term} at index {index}, which previously had term {known}")),
             None if place == self.entries.len() => {
                 self.entries.push((term, request));
                 Ok(true)
             }
             None => {
-                Err(format!("manager {manager} applies {index}, and nobody has applied {}", self.begins + self.entries.len() as u64 + 1))
+                Err(format!("manager {manager} applied index {index} before any manager applied {}", self.begins + self.entries.len() as u64 + 1))
             }
         }
     }
@@ -46,7 +47,7 @@ impl Acknowledged {
         let place = usize::try_from(index - self.begins - 1).unwrap_or(usize::MAX);
         match self.entries.get(place) {
             Some((_, Some(request))) if *request == key => Ok(()),
-            other => Err(format!("a client was told that its request {key} is at {index}, where there is {other:?}")),
+            other => Err(format!("a client was told that its request {key} is at index {index}, which holds {other:?}")),
         }
     }
 }

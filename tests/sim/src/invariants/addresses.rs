@@ -1,4 +1,5 @@
-//! I9: no address and no published port is given twice. By the events of the objects, not by the indexes that apply goes by.
+//! Invariant: no address or published port is allocated twice. The check uses object events, so it
+//! is independent of the state machine's indexes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -8,7 +9,7 @@ use cluster_types::{Object, ObjectKey, Protocol, PublishMode, Task};
 
 use super::Found;
 
-/// Who has what.
+/// The owner of each address and port.
 #[derive(Default)]
 pub(super) struct Addresses {
     addresses: BTreeMap<Ipv4Addr, ObjectKey>,
@@ -45,12 +46,12 @@ impl Addresses {
         let key = object.key();
         for address in addresses(object) {
             if let Some(other) = self.addresses.insert(address, key).filter(|other| *other != key) {
-                return Err(format!("{key} gets {address}, which {other} has"));
+                return Err(format!("{key} was allocated {address}, which belongs to {other}"));
             }
         }
         for port in ports(object) {
             if let Some(other) = self.ports.insert(port, key).filter(|other| *other != key) {
-                return Err(format!("{key} gets port {}, which {other} has", port.0));
+                return Err(format!("{key} was allocated port {}, which belongs to {other}", port.0));
             }
         }
         Ok(())
@@ -69,7 +70,7 @@ fn ports(object: &Object) -> Vec<(u16, Protocol)> {
     object.service().into_iter().flat_map(|service| &service.endpoint.ports).map(|port| (port.published, port.protocol)).collect()
 }
 
-/// A host's port is open for one task.
+/// Checks that only one task on a node uses each host port.
 fn host_ports(view: &View, task: &Task) -> Found {
     let ports = |task: &Task| -> BTreeSet<(u16, Protocol)> {
         let all = view.spec_of(task).into_iter().flat_map(|spec| spec.ports.iter());
@@ -80,5 +81,5 @@ fn host_ports(view: &View, task: &Task) -> Found {
         return Ok(());
     }
     let other = view.tasks_on_node(node).find(|other| other.id != task.id && other.holds_resources() && !ports(other).is_disjoint(&own));
-    other.map_or(Ok(()), |other| Err(format!("tasks {} and {} have the same port of their host", task.id.short(), other.id.short())))
+    other.map_or(Ok(()), |other| Err(format!("tasks {} and {} use the same host port", task.id.short(), other.id.short())))
 }

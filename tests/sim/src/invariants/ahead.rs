@@ -1,5 +1,6 @@
-//! Of our own: a node fetches ahead only what a service is being updated to that has a task there, and when all is quiet, what the state says
-//! and nothing of an update that is over.
+//! Invariant: a node prefetches only the target image of an update of a service that has a task on
+//! it. Once the cluster has settled, nodes prefetch exactly what the state requires, and nothing
+//! for finished updates.
 
 use cluster_decide::ahead::Ahead;
 use cluster_state::View;
@@ -8,24 +9,24 @@ use cluster_types::{Delivery, ImageAhead, NodeId};
 use super::Found;
 use crate::host::Host;
 
-/// A leader tells a node what to fetch.
+/// Checks the prefetches that a leader sends to a node.
 pub(super) fn told(node: NodeId, delivery: &Delivery<ImageAhead>, view: &View) -> Found {
     match delivery.put.iter().find(|ahead| !is_due(node, ahead, view)) {
-        Some(ahead) => Err(format!("node {} is to fetch {} for {}, which will not run it there", node.short(), ahead.image, ahead.service)),
+        Some(ahead) => Err(format!("node {} was told to prefetch {} for {}, which will not run it there", node.short(), ahead.image, ahead.service)),
         None => Ok(()),
     }
 }
 
-/// Every host has heard the last word.
+/// Checks that every host has the final set of prefetches.
 pub(super) fn rests(hosts: &[Host], view: &View) -> Found {
     let wanted = Ahead::of(view);
     for host in hosts {
         let held = host.agent.iter().flat_map(|agent| agent.ahead().values());
         if let Some(ahead) = held.into_iter().find(|ahead| !is_due(host.node, ahead, view)) {
-            return Err(format!("host {} still fetches {} ahead", host.index, ahead.image));
+            return Err(format!("host {} is still prefetching {}", host.index, ahead.image));
         }
         if host.agent.as_ref().is_some_and(|agent| *agent.ahead() != wanted.wanted(host.node)) {
-            return Err(format!("host {} fetches other images ahead than it should", host.index));
+            return Err(format!("host {} is prefetching the wrong images", host.index));
         }
     }
     Ok(())

@@ -1,4 +1,5 @@
-//! I14: what apply keeps beside the objects (indexes, loads, addresses, revisions) is what it would be if it were built anew from them.
+//! Invariant: the state machine's derived data (indexes, node usage, addresses and revisions)
+//! equals the result of rebuilding it from the objects.
 
 use cluster_state::State;
 

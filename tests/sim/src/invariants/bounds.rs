@@ -1,4 +1,4 @@
-//! I15: history and queues stay inside their bounds.
+//! Invariant: task history and queues stay within their limits.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,9 @@ use cluster_types::{NodeId, ServiceId, limits};
 
 use super::Found;
 
-/// Ended tasks of a place beyond its bound that may wait for the next pass.
+/// The number of finished tasks by which a slot may exceed its limit until the next pass.
 const SLACK: usize = 12;
-/// What may wait in one process.
+/// The maximum number of queued items in one process.
 pub(crate) const QUEUE: usize = 20_000;
 
 pub(super) fn check(view: &View, rests: bool) -> Found {
@@ -21,12 +21,12 @@ pub(super) fn check(view: &View, rests: bool) -> Found {
         let known = view.service(service);
         let attempts = known.map_or(0, |service| service.spec.task.restart.max_attempts);
         let attempts = usize::try_from(attempts).unwrap_or(usize::MAX).saturating_add(1);
-        // One that is gone may have been a job; its records go with the next pass.
+        // A removed service may have been a job. The next pass deletes its tasks.
         let of_job = if known.is_none_or(|service| service.spec.mode.is_job()) { limits::JOB_RECORDS } else { 0 };
         let history = limits::TASK_HISTORY + of_job;
         let most = history.max(attempts) + if rests { 1 } else { SLACK };
         if count > most {
-            return Err(format!("slot {slot} of service {} keeps {count} ended tasks: {most} are allowed", service.short()));
+            return Err(format!("slot {slot} of service {} keeps {count} finished tasks, but the limit is {most}", service.short()));
         }
     }
     Ok(())

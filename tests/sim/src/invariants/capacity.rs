@@ -1,4 +1,4 @@
-//! I10: what is reserved on a node is never more than it has. Counted from its tasks.
+//! Invariant: the reservations of a node's tasks never exceed its capacity.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ pub(super) fn follow(applied: &Applied, view: &View) -> Found {
         let (cpus, memory) = reserved.fold((0_u64, 0_u64), |sum, next| (sum.0 + next.nano_cpus, sum.1 + next.memory));
         let has = node.description.capacity;
         if cpus > has.nano_cpus || memory > has.memory {
-            return Err(format!("node {} has {has:?}, and {cpus} CPUs and {memory} of memory are reserved", node.description.hostname));
+            return Err(format!("node {} has capacity {has:?}, but {cpus} nano-CPUs and {memory} bytes of memory are reserved", node.description.hostname));
         }
     }
     Ok(())

@@ -1,5 +1,8 @@
-//! Of our own: a restart is not before its time. Judged by what the leader's pass saw: who shortens the delay of a service need not wait for
-//! the one that its tasks were made with, so only a wait that its present policy could have made counts.
+//! Invariant: a task does not restart before its restart delay has passed.
+//!
+//! The check uses the state that the leader's pass saw. Shortening a service's delay also applies
+//! to tasks that are already waiting, so only a wait that the current policy could have produced
+//! counts.
 
 use cluster_decide::Plan;
 use cluster_state::View;
@@ -7,7 +10,7 @@ use cluster_types::{Change, DesiredState, Task, TaskStep, Timestamp};
 
 use super::Found;
 
-/// The share of a delay that chance adds at most: one part in this many.
+/// Jitter adds at most the delay divided by this number.
 const JITTER_PARTS: u32 = 10;
 
 pub(super) fn judge(view: &View, plan: &Plan, now: Timestamp) -> Found {
@@ -16,7 +19,7 @@ pub(super) fn judge(view: &View, plan: &Plan, now: Timestamp) -> Found {
         _ => None,
     });
     match started.into_iter().find(|task| waits(task, view, now)) {
-        Some(task) => Err(format!("task {} is to run before its restart delay is over", task.id.short())),
+        Some(task) => Err(format!("task {} was started before its restart delay passed", task.id.short())),
         None => Ok(()),
     }
 }

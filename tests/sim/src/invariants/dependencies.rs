@@ -1,5 +1,5 @@
-//! Of our own: no task is placed before what its service waits for has happened. Judged by what the leader's pass saw, and by the containers that
-//! hosts have really started.
+//! Invariant: no task is assigned before its service's dependencies are satisfied. The check uses
+//! the state that the leader's pass saw, and the containers that hosts have actually started.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(super) fn judge(view: &View, plan: &Plan, has_run: impl Fn(TaskId) -> bool) 
         let Some(spec) = view.task(*id).or_else(|| made(*id)).and_then(|task| view.spec_of(task)) else { continue };
         if let Some(dependency) = spec.depends_on.iter().find(|dependency| !has_happened(view, dependency, &has_run)) {
             let Dependency { service, condition } = dependency;
-            return Err(format!("a task of {} is placed, and waits for {service}: {condition:?}", spec.name));
+            return Err(format!("a task of {} was assigned before {service} reached {condition:?}", spec.name));
         }
     }
     Ok(())

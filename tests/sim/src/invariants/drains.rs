@@ -1,5 +1,5 @@
-//! Of our own: a task that takes traffic is told to stop only when no node that could send it any still has it in its view, or the time for
-//! that is over.
+//! Invariant: a serving task is told to stop only after every node that could send it traffic has
+//! removed it from its network view, or the grace period has passed.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -7,14 +7,14 @@ use std::time::Duration;
 use cluster_state::View;
 use cluster_types::{Delivery, DesiredState, NodeId, NodeState, TaskAssignment, TaskId, TaskState, Timestamp};
 
-/// A task that was told to stop, and who must not send it traffic any more.
+/// A task that was told to stop, and the nodes that must no longer send it traffic.
 pub(crate) struct Told {
     pub(crate) task: TaskId,
     pub(crate) addresses: Vec<Ipv4Addr>,
     pub(crate) senders: Vec<NodeId>,
 }
 
-/// What leaders have told in this step.
+/// The tasks that leaders told to stop in the current step.
 #[derive(Default)]
 pub(super) struct Drains(Vec<Told>);
 

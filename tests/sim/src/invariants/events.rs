@@ -1,4 +1,5 @@
-//! I4: events are in order, unique and without a gap: who follows them has at any time what the state has.
+//! Invariant: events are ordered, unique and complete, so a watcher that applies them always has
+//! the same objects as the state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use cluster_types::{EventKind, Named, NamedKind, NodeId, Object, ObjectKey, Task
 
 use super::Found;
 
-/// The objects as a watcher knows them.
+/// The objects as a watcher has reconstructed them.
 #[derive(Default)]
 pub(super) struct Events {
     index: Version,
@@ -23,7 +24,7 @@ impl Events {
 
     pub(super) fn follow(&mut self, applied: &Applied) -> Found {
         if applied.index <= self.index {
-            return Err(format!("events of {} come after those of {}", applied.index.0, self.index.0));
+            return Err(format!("the events of index {} arrived after those of {}", applied.index.0, self.index.0));
         }
         self.index = applied.index;
         for event in &applied.events {
@@ -34,7 +35,7 @@ impl Events {
                 EventKind::Updated | EventKind::Removed => known.is_some() && known == event.before.as_ref(),
             };
             if !is_known || event.index != applied.index {
-                return Err(format!("{key}: the event of {} does not follow what the watcher knows", event.index.0));
+                return Err(format!("{key}: the event at index {} does not match the watcher's previous state", event.index.0));
             }
             match event.kind {
                 EventKind::Removed => drop(self.objects.remove(&key)),
@@ -44,7 +45,7 @@ impl Events {
         Ok(())
     }
 
-    /// Compares with a state at the same index.
+    /// Compares the watcher's objects with the state, if both are at the same index.
     pub(super) fn check(&self, view: &View) -> Found {
         if view.index() != self.index {
             return Ok(());
@@ -52,12 +53,12 @@ impl Events {
         let objects = objects(view);
         let differs = objects.iter().find(|(key, object)| self.objects.get(key) != Some(object)).map(|(key, _)| key);
         match differs.or_else(|| self.objects.keys().find(|key| !objects.contains_key(key))) {
-            Some(key) => Err(format!("{key}: a watcher knows another one than the state has at {}", self.index.0)),
+            Some(key) => Err(format!("{key}: the watcher's copy differs from the state at index {}", self.index.0)),
             None => Ok(()),
         }
     }
 
-    /// Whether an object of a state, or its absence, is what a watcher knows.
+    /// Returns whether the watcher and the state agree on an object, or on its absence.
     pub(super) fn knows(&self, view: &View, key: ObjectKey) -> bool {
         let found = match key {
             ObjectKey::Cluster(_) => view.cluster().cloned().map(Object::Cluster),
@@ -70,7 +71,7 @@ impl Events {
         self.objects.get(&key) == found.as_ref()
     }
 
-    /// The volume of a name that a task has.
+    /// Returns the task's volume with the given name.
     pub(super) fn volume(&self, task: TaskId, name: &str) -> Option<Arc<Named>> {
         let Some(Object::Task(task)) = self.objects.get(&ObjectKey::Task(task)) else { return None };
         task.volumes.iter().find_map(|id| match self.objects.get(&ObjectKey::Named(*id)) {
@@ -83,11 +84,11 @@ impl Events {
         self.objects.contains_key(&ObjectKey::Node(node))
     }
 
-    /// Whether a task is of a node.
+    /// Checks that a task is assigned to `node`.
     pub(super) fn belongs(&self, node: NodeId, task: TaskId) -> Found {
         match self.objects.get(&ObjectKey::Task(task)) {
             Some(Object::Task(known)) if known.node != Some(node) => {
-                Err(format!("it is told to run task {}, which is of another node", task.short()))
+                Err(format!("it was assigned task {}, which belongs to another node", task.short()))
             }
             Some(_) | None => Ok(()),
         }

@@ -1,4 +1,5 @@
-//! I12: an agent never acts on the word of an older leader than one that it has obeyed and saved.
+//! Invariant: an agent never accepts assignments from a leader older than the one in its saved
+//! fence.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,7 @@ use cluster_types::SessionStamp;
 
 use super::Found;
 
-/// Whom each host has obeyed, as far as it is on its disk.
+/// The newest fence that each host has saved to disk.
 #[derive(Default)]
 pub(super) struct Fences(BTreeMap<usize, Fence>);
 
@@ -21,7 +22,7 @@ impl Fences {
         let told = Fence { incarnation: stamp.incarnation, term: stamp.term };
         match self.0.get(&host) {
             Some(known) if told < *known => {
-                Err(format!("host {host} obeys the leader of term {}, and has obeyed that of term {}", told.term, known.term))
+                Err(format!("host {host} accepted the leader of term {} after the leader of term {}", told.term, known.term))
             }
             Some(_) | None => Ok(()),
         }

@@ -1,4 +1,4 @@
-//! I6: no task goes back, neither its state nor what is wanted of it.
+//! Invariant: a task's state and desired state only move forward.
 
 use cluster_types::{Event, EventKind, Object};
 
@@ -10,13 +10,13 @@ pub(super) fn follow(event: &Event) -> Found {
     };
     let ended = before.status.state.is_terminal();
     if task.status.state < before.status.state {
-        return Err(format!("task {} goes back from {} to {}", task.id.short(), before.status.state, task.status.state));
+        return Err(format!("task {} went back from {} to {}", task.id.short(), before.status.state, task.status.state));
     }
     if ended && task.status.state != before.status.state {
-        return Err(format!("task {} ended as {} and is {} now", task.id.short(), before.status.state, task.status.state));
+        return Err(format!("task {} terminated as {} and is now {}", task.id.short(), before.status.state, task.status.state));
     }
     if task.desired < before.desired {
-        return Err(format!("task {} was wanted {} and is wanted {} again", task.id.short(), before.desired, task.desired));
+        return Err(format!("the desired state of task {} went back from {} to {}", task.id.short(), before.desired, task.desired));
     }
     Ok(())
 }

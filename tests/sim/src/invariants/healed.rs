@@ -1,4 +1,5 @@
-//! I16: some time after the last fault there is one leader, what runs is what is wanted, names and ports lead to what runs, and nothing is
+//! Invariant: the cluster converges within a bounded time after the last fault. It then has one
+//! leader, the desired tasks are running, names and ports lead to running tasks, and nothing is
 //! left over.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,10 +17,10 @@ use super::Found;
 use crate::manager::Manager;
 use crate::world::World;
 
-/// Looks at everything. What is wrong first.
+/// Runs all convergence checks and returns the first failure.
 pub(crate) fn look(world: &World) -> Found {
     one_leader(world)?;
-    let leader = world.managers.iter().find(|manager| manager.leader.is_some()).ok_or("nobody leads")?;
+    let leader = world.managers.iter().find(|manager| manager.leader.is_some()).ok_or("there is no leader")?;
     let view = leader.state.view();
     rests(world, leader)?;
     nodes(world, &view)?;
@@ -48,7 +49,7 @@ fn rests(world: &World, leader: &Manager) -> Found {
         return Err("the leader is busy".to_owned());
     }
     if world.awaits_hosts() || world.clients.iter().any(crate::client::Client::waits) {
-        return Err("a client or host waits".to_owned());
+        return Err("a client is waiting for a reply, or a host is waiting to rejoin".to_owned());
     }
     let does = |host: &crate::host::Host| host.agent.as_ref().map_or(Some("is down".to_owned()), crate::host::Agent::does);
     let busy = world.hosts.iter().find_map(|host| does(host).map(|does| (host.index, does)));
@@ -61,7 +62,8 @@ fn nodes(world: &World, view: &View) -> Found {
     wrong.map_or(Ok(()), |node| Err(format!("node {} is {:?}", node.description.hostname, node.status.state)))
 }
 
-/// A service has as many places as it asks for, each with a task that runs, or has ended for good, or says why it waits.
+/// Checks that a service has the desired number of slots, each with a task that is running, has
+/// terminated for good, or has a reason for being pending.
 fn as_wanted(view: &View, service: &Service) -> Found {
     let name = &service.spec.name;
     let held = service.update.as_ref().is_some_and(|update| !update.state.is_completed());
@@ -73,29 +75,29 @@ fn as_wanted(view: &View, service: &Service) -> Found {
         ServiceMode::Replicated { replicas } => usize::try_from(replicas).unwrap_or(usize::MAX)..=usize::try_from(replicas).unwrap_or(0),
         ServiceMode::Global => {
             let open = view.nodes().filter(fits).filter(|node| node.takes_tasks()).count();
-            // A paused node keeps what it has.
+            // A paused node keeps its tasks.
             open..=view.nodes().filter(fits).count()
         }
         ServiceMode::ReplicatedJob { max_concurrent, .. } => return job(service, &wanted, max_concurrent),
         ServiceMode::GlobalJob => return job(service, &wanted, u64::MAX),
     };
     if !expected.contains(&places.len()) {
-        return Err(format!("service {name} has {} places instead of {expected:?}", places.len()));
+        return Err(format!("service {name} has {} slots instead of {expected:?}", places.len()));
     }
     let moves = wanted.iter().filter(|task| finds_no_room(view, task, &wanted) || is_given_up(task, &wanted)).count();
     if wanted.len() > places.len() + moves && !held {
         let words = wanted.iter().map(|task| in_words(view, task)).collect::<Vec<_>>().join(", ");
-        return Err(format!("service {name} has {} tasks in {} places: {words}", wanted.len(), places.len()));
+        return Err(format!("service {name} has {} tasks in {} slots: {words}", wanted.len(), places.len()));
     }
     wanted.into_iter().filter(|task| !is_closed(view, task)).try_for_each(|task| as_it_should(service, task, held))
 }
 
-/// A slot, or the node of a global service's task.
+/// Returns a task's slot, or its node for a global service.
 fn place(task: &Task) -> (u64, Option<NodeId>) {
     (task.slot, task.node.filter(|_| task.slot == 0))
 }
 
-/// Whether a task has no node, or none that lets it in, and says why.
+/// Returns whether a task is unassigned and has a recorded reason.
 fn waits(task: &Task) -> bool {
     task.status.state < TaskState::Assigned && task.status.error.is_some()
 }
@@ -103,23 +105,24 @@ fn waits(task: &Task) -> bool {
 fn in_words(view: &View, task: &Task) -> String {
     let node = task.node.and_then(|node| view.node(node)).map_or("no node", |node| &node.description.hostname);
     let (state, error) = (task.status.state, task.status.error.as_deref().unwrap_or_default());
-    let leaves = if task.relocate { " and leaves it" } else { "" };
+    let leaves = if task.relocate { ", relocating" } else { "" };
     format!("{}.{} {state} {error} on {node}{leaves}", task.id.short(), task.slot)
 }
 
-/// A job that goes on has tasks at work, no more than it may.
+/// Checks that a job has active tasks exactly while it is running, and no more than its limit.
 fn job(service: &Service, wanted: &[&Arc<Task>], most: u64) -> Found {
     let name = &service.spec.name;
     let live = wanted.iter().filter(|task| !task.status.state.is_terminal()).count();
     if live as u64 > most {
-        return Err(format!("the job {name} has {live} tasks at work: {most} are allowed"));
+        return Err(format!("the job {name} has {live} active tasks, but the limit is {most}"));
     }
-    // One on each node waits for its first node.
+    // A global job with no eligible node has no tasks yet.
     let goes_on = service.job.as_ref().is_some_and(|job| job.is_on() && job.wanted > 0);
-    if goes_on != (live > 0) { Err(format!("the job {name} goes on: {goes_on}, with {live} tasks at work")) } else { Ok(()) }
+    if goes_on != (live > 0) { Err(format!("the job {name} has {live} active tasks (running: {goes_on})")) } else { Ok(()) }
 }
 
-/// A replacement that finds no room: the task that it is to replace stays, on a node that is drained, until there is some.
+/// Returns whether a task is a replacement that fits on no node. The task that it replaces stays on
+/// its draining node until there is capacity.
 fn finds_no_room(view: &View, task: &Task, wanted: &[&Arc<Task>]) -> bool {
     let leaves = |other: &Task| {
         let node = other.node.and_then(|node| view.node(node));
@@ -128,14 +131,16 @@ fn finds_no_room(view: &View, task: &Task, wanted: &[&Arc<Task>]) -> bool {
     waits(task) && wanted.iter().any(|other| other.id != task.id && other.slot == task.slot && leaves(other))
 }
 
-/// A place that an update went on without, such as one of a node that was paused meanwhile: its new task waits beside the old one, which
-/// serves until that starts. So does one that came later, for a drain that was called off.
+/// Returns whether an update skipped the task's slot, for example because its node was paused. The
+/// new task stays pending while the old one keeps serving. The same applies to a task that was
+/// created later for a canceled drain.
 fn is_given_up(task: &Task, wanted: &[&Arc<Task>]) -> bool {
     let serves = |other: &Task| place(other) == place(task) && other.spec_version < task.spec_version && other.status.is_serving();
     waits(task) && wanted.iter().any(|other| serves(other))
 }
 
-/// On a node that is paused, a task of a global service that ended has no successor before the node takes tasks again.
+/// Returns whether a global service's task terminated on a node that accepts no tasks. It is not
+/// replaced until the node accepts tasks again.
 fn is_closed(view: &View, task: &Task) -> bool {
     let node = task.node.and_then(|node| view.node(node));
     task.slot == 0 && task.status.state.is_terminal() && node.is_some_and(|node| !node.takes_tasks())
@@ -150,21 +155,21 @@ fn as_it_should(service: &Service, task: &Task, held: bool) -> Found {
     if state == TaskState::Running || waits(task) || is_over || is_coming || (held && task.desired == cluster_types::DesiredState::Ready) {
         return Ok(());
     }
-    Err(format!("task {} of {} is {state}, wanted {}", task.id.short(), service.spec.name, task.desired))
+    Err(format!("task {} of {} is {state}, but its desired state is {}", task.id.short(), service.spec.name, task.desired))
 }
 
 fn has_service(view: &View, task: &Task) -> Found {
-    if view.service(task.service).is_some() { Ok(()) } else { Err(format!("task {} of a service that is gone is left", task.id.short())) }
+    if view.service(task.service).is_some() { Ok(()) } else { Err(format!("task {} outlived its service", task.id.short())) }
 }
 
-/// What runs on the hosts is what the state says, and of other tasks nothing is left.
+/// Checks that the hosts' containers match the state, and that no others are left.
 fn containers(world: &World, view: &View) -> Found {
     let mut running: BTreeMap<TaskId, usize> = BTreeMap::new();
     for host in &world.hosts {
         for task in host.runtime.tasks() {
             let known = view.task(task).is_some_and(|task| task.node == Some(host.node));
             if !known {
-                return Err(format!("host {} still has something of task {}", host.index, task.short()));
+                return Err(format!("host {} still has a container of task {}", host.index, task.short()));
             }
         }
         running.extend(host.runtime.running().map(|(task, _)| (task, host.index)));
@@ -172,16 +177,16 @@ fn containers(world: &World, view: &View) -> Found {
     for task in view.tasks() {
         let runs = running.remove(&task.id).is_some();
         if runs != (task.status.state == TaskState::Running) {
-            return Err(format!("task {} is {}, and its container runs: {runs}", task.id.short(), task.status.state));
+            return Err(format!("task {} is {} (container running: {runs})", task.id.short(), task.status.state));
         }
         if runs && !task.is_wanted() {
-            return Err(format!("task {} runs and is not wanted", task.id.short()));
+            return Err(format!("task {} is running but should be stopped", task.id.short()));
         }
     }
     Ok(())
 }
 
-/// No host has a secret or config that it does not need.
+/// Checks that no host holds a secret or config that it does not need.
 fn values(world: &World, view: &View) -> Found {
     for host in &world.hosts {
         let held = host.agent.iter().flat_map(|agent| agent.values().keys());
@@ -192,15 +197,15 @@ fn values(world: &World, view: &View) -> Found {
     Ok(())
 }
 
-/// Every host has the view that it should have.
+/// Checks that every host has the correct network view.
 fn names(world: &World, view: &View) -> Found {
     for host in &world.hosts {
         if host.view != network_view::wanted(view, host.node) {
-            return Err(format!("host {} has another network view than it should", host.index));
+            return Err(format!("host {} has the wrong network view", host.index));
         }
         let dead = endpoints(&host.view).find(|address| !serves(view, *address));
         if let Some(address) = dead {
-            return Err(format!("host {} sends traffic to {address}, where nothing serves", host.index));
+            return Err(format!("host {} sends traffic to {address}, which has no serving task", host.index));
         }
     }
     Ok(())
@@ -219,7 +224,7 @@ fn serves(view: &View, address: Ipv4Addr) -> bool {
     task.is_some_and(|task| task.status.is_serving() && task.is_wanted())
 }
 
-/// A full pass finds nothing that the leader would have to do.
+/// Checks that a full planning pass finds nothing to change.
 fn nothing_to_decide(leader: &Manager, view: &View, world: &World) -> Found {
     let now = leader.clock_reading(world.context.now);
     let presence = Presence {
@@ -229,7 +234,7 @@ fn nothing_to_decide(leader: &Manager, view: &View, world: &World) -> Found {
     };
     let plan = pass(view, now, 0, &Dirty::all(), &presence);
     let Some(change) = plan.changes.first() else { return Ok(()) };
-    let why = plan.notes.first().map(|note| format!(", since {}", note.text)).unwrap_or_default();
+    let why = plan.notes.first().map(|note| format!(", because {}", note.text)).unwrap_or_default();
     let task = if let Change::Task(id, _) = change { view.task(*id).map(|task| in_words(view, task)) } else { None };
     Err(format!("a full pass would still change something: {change:?}{why}; {}", task.unwrap_or_default()))
 }

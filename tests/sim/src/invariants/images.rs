@@ -1,5 +1,5 @@
-//! Of our own: a tag means a manifest that is there, whoever names and removes images at the same time; and what a user has pushed needs what he
-//! said, whatever nodes say of it.
+//! Invariant: every tag points to an existing manifest, even with concurrent tagging and removal.
+//! Also, nodes cannot change the list of blobs of a manifest that a user pushed.
 
 use cluster_decide::images::{self, Wanted};
 use cluster_state::{Applied, View};
@@ -19,12 +19,12 @@ pub(super) fn follow(applied: &Applied, view: &View) -> Found {
         !images::is_vouched(manifest) || manifest.content.manifest().map(|manifest| &manifest.blobs) == needs.as_ref()
     };
     if let Some(belied) = view.named_of(NamedKind::Manifest, "").find(|manifest| !is_true(manifest)) {
-        return Err(format!("{} needs something else than its user said", belied.name));
+        return Err(format!("the blobs of {} differ from those that its user pushed", belied.name));
     }
     view.named_of(NamedKind::Tag, "").try_for_each(|tag| {
         let meaning = tag.name.rsplit_once(':').zip(tag.content.tag());
         let is_there =
             meaning.is_some_and(|((repository, _), tag)| images::find(view, repository, &Wanted::Digest(tag.digest.clone())).is_some());
-        if is_there { Ok(()) } else { Err(format!("{} means an image that is gone", tag.name)) }
+        if is_there { Ok(()) } else { Err(format!("{} points to a deleted manifest", tag.name)) }
     })
 }

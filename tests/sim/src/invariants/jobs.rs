@@ -1,5 +1,8 @@
-//! Of our own: a run of a job begins in no place while a task of the run before may still work there. Judged by what the leader's pass saw: a
-//! node that was down then may be back when the plan is applied.
+//! Invariant: a job's new run does not start in a slot while a task of the previous run may still
+//! be running there.
+//!
+//! The check uses the state that the leader's pass saw, because a node that was down then may be
+//! back when the plan is applied.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +13,7 @@ use cluster_types::{Change, NodeState, Object, Task, TaskState, Timestamp};
 
 use super::Found;
 
-/// So long after its grace period a task that was told to stop is waited for: as the deciders have it.
+/// How long the planner waits for a stopping task after its grace period.
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 
 pub(super) fn judge(view: &View, plan: &Plan, now: Timestamp) -> Found {
@@ -21,16 +24,17 @@ pub(super) fn judge(view: &View, plan: &Plan, now: Timestamp) -> Found {
         }
         let here = |other: &&Arc<Task>| task.slot != 0 || other.node == task.node;
         let others = || view.tasks_of_slot(task.service, task.slot).filter(here);
-        // What a node that was lost has when it comes back was waited for, if at all, by the run's first task of the place.
+        // Only the run's first task in a slot has to wait. A lost node may return with an old task
+        // after that.
         if others().any(|other| other.iteration == task.iteration) {
             continue;
         }
-        // A node that is called down by this plan is no longer waited for.
+        // The planner does not wait for a node that this plan marks down.
         let is_judged =
             |other: &Task| plan.changes.iter().any(|change| matches!(change, Change::Node(node, _) if other.node == Some(*node)));
         if let Some(other) = others().find(|other| may_run(other, now, view) && !is_judged(other)) {
             let (new, old) = (task.id.short(), other.id.short());
-            return Err(format!("job task {new} of run {} begins beside {old} of run {}", task.iteration, other.iteration));
+            return Err(format!("job task {new} of run {} starts while {old} of run {} may still be running", task.iteration, other.iteration));
         }
     }
     Ok(())

@@ -1,27 +1,29 @@
-//! Of our own: a leader decides nothing before the fate of its last plan is known (decision 7). A plan that is not in what it looks at, and is
-//! applied after all, would be carried out twice.
+//! Invariant: a leader does not plan again until the outcome of its last plan is known
+//! (docs/decisions/0007). Otherwise the earlier plan could still be applied, and its work would be
+//! done twice.
 
 use std::collections::BTreeMap;
 
 use super::Found;
 
-/// The last plan of each term: the entry whose state it was made over, and its own last one.
+/// The last plan of each term: the index of the state that it was based on, and the index of its
+/// last entry.
 #[derive(Default)]
 pub(super) struct Plans(BTreeMap<u64, (u64, u64)>);
 
 impl Plans {
-    /// A plan goes into the log up to the entry `last`; it was made over the state of the entry `seen`.
+    /// Records a plan that is based on the state at `seen` and ends with the entry `last`.
     pub(super) fn proposed(&mut self, term: u64, seen: u64, last: u64) -> Found {
         let (_, before) = self.0.insert(term, (seen, last)).unwrap_or_default();
         if before > seen {
             return Err(format!(
-                "the leader of term {term} decides over the state of entry {seen}, and its plan up to {before} is under way"
+                "the leader of term {term} planned from the state at {seen} while its plan up to {before} was pending"
             ));
         }
         Ok(())
     }
 
-    /// The entry whose state the plan was made over that is applied in a term.
+    /// Returns the index of the state on which the term's current plan is based.
     pub(super) fn seen(&self, term: u64) -> u64 {
         self.0.get(&term).map_or(u64::MAX, |(seen, _)| *seen)
     }

@@ -1,4 +1,5 @@
-//! I5: at the same index every manager has the same state. A sample of indexes, since a hash costs a walk over everything.
+//! Invariant: all managers have the same state at the same index. Only some indexes are compared,
+//! because hashing scans the whole state.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +7,10 @@ use cluster_state::State;
 
 use super::Found;
 
-/// Every so manieth index is compared.
+/// The distance between the indexes that are compared.
 const SAMPLE: u64 = 512;
 
-/// The hash of the first manager at each index of the sample.
+/// The first hash recorded for each sampled index.
 #[derive(Default)]
 pub(super) struct Replicas(BTreeMap<u64, u64>);
 

@@ -1,4 +1,5 @@
-//! Of our own: a task's container is started once, whatever happens to its agent and its host; and no address is live twice (I9).
+//! Invariant: a task's container is started at most once, whatever happens to its agent or host.
+//! Also, no two running containers have the same address.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -7,7 +8,7 @@ use cluster_types::{TaskAssignment, TaskId};
 
 use super::Found;
 
-/// What runs where, and which addresses that takes.
+/// The host of each started task, and the addresses in use.
 #[derive(Default)]
 pub(super) struct Runs {
     addresses: BTreeMap<Ipv4Addr, (usize, TaskId)>,
@@ -18,7 +19,7 @@ impl Runs {
     pub(super) fn started(&mut self, host: usize, assignment: &TaskAssignment, starts: u64) -> Found {
         let task = assignment.task;
         if starts > 1 {
-            return Err(format!("host {host} starts the container of task {} for the {starts}th time", task.short()));
+            return Err(format!("host {host} started the container of task {} {starts} times", task.short()));
         }
         match self.hosts.insert(task, host) {
             Some(other) if other != host => Err(format!("hosts {other} and {host} both ran task {}", task.short())),
@@ -26,18 +27,19 @@ impl Runs {
         }
     }
 
-    /// Whether a container of a task was ever started.
+    /// Returns whether the task's container was ever started.
     pub(super) fn has_run(&self, task: TaskId) -> bool {
         self.hosts.contains_key(&task)
     }
 
-    /// A host that was removed from the cluster may have an address that is given anew: only members count.
+    /// Records a container's addresses. Only members count, because the addresses of a removed host
+    /// may be reallocated.
     pub(super) fn takes_addresses(&mut self, host: usize, assignment: &TaskAssignment, is_member: bool) -> Found {
         for has in assignment.addresses.iter().filter(|_| is_member) {
             let before = self.addresses.insert(has.address, (host, assignment.task));
             if let Some((other, task)) = before.filter(|(_, task)| *task != assignment.task) {
                 let (task, own) = (task.short(), assignment.task.short());
-                return Err(format!("{} is live on host {other} for task {task} and on host {host} for {own}", has.address));
+                return Err(format!("{} is in use on host {other} by task {task} and on host {host} by {own}", has.address));
             }
         }
         Ok(())
@@ -47,7 +49,7 @@ impl Runs {
         self.addresses.retain(|_, holder| *holder != (host, task));
     }
 
-    /// A host was removed: what runs there is none of the cluster's.
+    /// Forgets the addresses of a removed host, whose containers no longer belong to the cluster.
     pub(super) fn removed(&mut self, host: usize) {
         self.addresses.retain(|_, holder| holder.0 != host);
     }

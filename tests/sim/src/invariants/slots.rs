@@ -1,5 +1,5 @@
-//! I8: a place has at most one task that is wanted running; two only while a start-first update replaces it, or while the second is to take
-//! over from one that leaves its node: of a drained node, or moved by a rebalance.
+//! Invariant: a slot has at most one task with the desired state `Running`. It may have two only
+//! during a start-first update, or while a drain or rebalance moves its task to another node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,18 +8,20 @@ use cluster_types::{Availability, DesiredState, Node, NodeId, Object, ServiceId,
 
 use super::Found;
 
-/// Entries for which a plan may be under way that was made when a node was drained, though the node may be gone when it is applied.
+/// The number of entries for which a plan made during a drain may still be pending. The node may be
+/// gone by the time it is applied.
 const UNDER_WAY: u64 = 300;
 
-/// A slot, or the node of a global service's task.
+/// A service with a slot number, or with a node for a global service.
 type Place = (ServiceId, u64, Option<NodeId>);
 
-/// Who may have a second task beside it.
+/// The history needed to decide whether a slot may have two tasks.
 #[derive(Default)]
 pub(super) struct Slots {
-    /// When each node was drained last.
+    /// The last index at which each node was draining.
     drained: BTreeMap<NodeId, u64>,
-    /// Tasks that were beside another one rightly: they may stay so until one ends, though the cause may be gone.
+    /// The pairs of tasks that were legitimate. They stay legitimate until one terminates, even if
+    /// the cause is gone.
     pairs: BTreeMap<Place, BTreeSet<TaskId>>,
 }
 
@@ -60,19 +62,19 @@ impl Slots {
         }
         let words: Vec<String> = running.iter().map(|task| format!("{} ({})", task.id.short(), task.status.state)).collect();
         let (service, count) = (service.short(), running.len());
-        Err(format!("slot {slot} of service {service} has {count} tasks that are to run: {}", words.join(", ")))
+        Err(format!("slot {slot} of service {service} has {count} tasks that should be running: {}", words.join(", ")))
     }
 
     fn leaves(&self, view: &View, task: &Task) -> bool {
         let Some(node) = task.node else { return false };
-        // It may have been removed since.
+        // The node may have been removed since.
         let was_drained = self.drained.get(&node).is_some_and(|at| at + UNDER_WAY > view.index().0);
         let is_drained = view.node(node).is_some_and(|node| node.spec.availability == Availability::Drain);
         task.slot != 0 && (task.relocate || was_drained || is_drained)
     }
 }
 
-/// An update in either direction may start first.
+/// Returns whether any revision uses start-first order for updates or rollbacks.
 fn starts_first(view: &View, service: ServiceId) -> bool {
     let Some(service) = view.service(service) else { return true };
     let starts_first =

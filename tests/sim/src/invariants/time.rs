@@ -1,5 +1,5 @@
-//! Of our own: the time of the cluster never goes back, whoever leads and however wrong its wall clock is, and is never ahead of every wall
-//! clock that there was. Delays, deadlines and schedules count on it.
+//! Invariant: the cluster's time never goes backward, regardless of the leader and its wall clock,
+//! and is never ahead of all wall clocks so far. Delays, deadlines and schedules depend on this.
 
 use cluster_types::{Entry, Timestamp};
 
@@ -9,24 +9,24 @@ use crate::clock::WallClock;
 #[derive(Default)]
 pub(super) struct Time {
     last: Timestamp,
-    /// The one that was furthest ahead.
+    /// The wall clock that has been furthest ahead.
     fastest: WallClock,
 }
 
 impl Time {
     pub(super) fn follow(&mut self, entry: &Entry) -> Found {
         if entry.at < self.last {
-            return Err(format!("an entry is stamped {} ms before the one that it follows", self.last.since(entry.at).as_millis()));
+            return Err(format!("an entry's timestamp is {} ms before that of the previous entry", self.last.since(entry.at).as_millis()));
         }
         self.last = entry.at;
         Ok(())
     }
-    /// A manager's wall clock was set.
+    /// Records that a manager's wall clock was changed.
     pub(super) fn set(&mut self, wall: WallClock) {
         self.fastest.offset = self.fastest.offset.max(wall.offset);
     }
 
-    /// A manager begins to lead at `time` by its clock.
+    /// Checks a new leader, whose clock reads `time`.
     pub(super) fn begins(&self, time: Timestamp, now: u64) -> Found {
         let ahead = time.since(self.fastest.now(now));
         if ahead.is_zero() { Ok(()) } else { Err(format!("a new leader's time is {} ms ahead of every clock", ahead.as_millis())) }

@@ -1,7 +1,10 @@
-//! I11: an update takes on no more places at a time than it may, whoever leads: places whose healthy task it stopped, and that have no running
-//! task of the new spec yet. So the service never has fewer running tasks than its replicas less those. A place whose failure was borne is none
-//! of them, and past the progress deadline each that was waited for has failed: a leader tells by its own clock when that is. Jobs have no
-//! rolling update: another spec ends the run of a job as a whole, and begins the next.
+//! Invariant: an update never exceeds its parallelism, even across leader changes.
+//!
+//! A slot counts as in progress if the update stopped its healthy task and it has no running task
+//! of the new spec yet. The service therefore never has fewer running tasks than its replicas minus
+//! those slots. A slot whose failure was tolerated does not count. After the progress deadline,
+//! which the leader measures on its own clock, every slot that was still pending counts as failed.
+//! Jobs have no rolling update: a new spec ends the whole run and starts the next.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,19 +14,20 @@ use cluster_types::{Availability, EventKind, NodeId, NodeState, Object, Service,
 
 use super::Found;
 
-/// A slot, or the node of a global service's task.
+/// A slot number, or a node for a global service.
 type Place = (u64, Option<NodeId>);
 
-/// The places that updates have taken on.
+/// The slots that updates have in progress.
 #[derive(Default)]
 pub(super) struct Updates {
     taken: BTreeMap<ServiceId, BTreeSet<Place>>,
-    /// The most that the specs allowed since the places were taken.
+    /// The highest parallelism that any spec allowed while those slots were in progress.
     most: BTreeMap<ServiceId, u64>,
 }
 
 impl Updates {
-    /// Takes in an entry. If it is of a plan, that was made over the state of the entry `seen`.
+    /// Processes an entry. If it is part of a plan, `seen` is the index of the state that the plan
+    /// was based on.
     pub(super) fn follow(&mut self, applied: &Applied, view: &View, seen: u64) -> Found {
         let mut services = BTreeSet::new();
         for event in &applied.events {
@@ -53,7 +57,9 @@ impl Updates {
         }
     }
 
-    /// Only what was waited for at that moment is given up: places with a task of the update, or on a closed node, with one that it overtook.
+    /// Handles a missed progress deadline. Only the slots that the update was waiting for are
+    /// abandoned: those with a task of the update, and those on an unschedulable node with a task
+    /// of a superseded update.
     fn give_up(&mut self, service: &Service, before: Option<&Object>, view: &View) {
         let given_up = |service: &Service| service.update.as_ref().map(|update| update.given_up).unwrap_or_default();
         let was_given_up = matches!(before, Some(Object::Service(before)) if given_up(before) == given_up(service));
@@ -76,8 +82,9 @@ impl Updates {
             self.most.remove(&id);
             return Ok(());
         };
-        // A place is done when a task runs there that is to go on, or one of the update failed, which was borne, also before the service was
-        // scaled or the like; it is none any more when nothing is wanted there.
+        // A slot is finished once it has a running task that should keep running, or a task of the
+        // update has failed and that was tolerated. This includes tasks from before a change such
+        // as scaling. A slot with no desired task no longer counts.
         let is_of_update = is_of_update(service, view);
         taken.retain(|(slot, node)| {
             let mut wanted = wanted(view, id, (*slot, *node)).peekable();
@@ -98,29 +105,30 @@ impl Updates {
         let most = self.most.entry(id).or_default();
         *most = if taken.is_empty() { 0 } else { (*most).max(allowed.unwrap_or(u64::MAX)) };
         if taken.len() as u64 > *most {
-            let told = |task: &Arc<Task>| format!("{}.{} {} wanted {}", task.id.short(), task.slot, task.status.state, task.desired);
+            let told = |task: &Arc<Task>| format!("{}.{} {} (desired: {})", task.id.short(), task.slot, task.status.state, task.desired);
             let tasks: Vec<String> = taken.iter().flat_map(|(slot, _)| view.tasks_of_slot(id, *slot)).map(told).collect();
             let (name, count, tasks) = (&service.spec.name, taken.len(), tasks.join(", "));
-            return Err(format!("an update of {name} is at {count} places at once: {most} are allowed: {tasks}"));
+            return Err(format!("an update of {name} has {count} slots in progress, but the limit is {most}: {tasks}"));
         }
         Ok(())
     }
 }
 
-/// The tasks of a place that are wanted.
+/// Returns the tasks of a slot that should be running.
 fn wanted(view: &View, service: ServiceId, (slot, node): Place) -> impl Iterator<Item = &Arc<Task>> {
     view.tasks_of_slot(service, slot).filter(move |task| task.is_wanted() && (slot != 0 || task.node == node))
 }
 
-/// Whether a task is of the update that is under way, or was the last.
+/// Returns a predicate for the tasks of the current or most recent update.
 fn is_of_update(service: &Service, view: &View) -> impl Fn(&Task) -> bool {
     let base = service.update.as_ref().map_or(service.spec_version, |update| update.base);
     let is_alike = |task: &Task| view.spec_of(task).is_some_and(|spec| spec.task.container == service.spec.task.container);
     move |task| task.spec_version == service.spec_version || (task.spec_version > base && is_alike(task))
 }
 
-/// Whether nothing but an update stops a task that runs: its node is as it should be, its volumes stay, and so does the one whose network it shares.
-/// A node that changed after the state `seen` may have been lost for the plan that stops the task, and is back.
+/// Returns whether only an update could have stopped a running task: its node is healthy and
+/// eligible, and its volumes and network parent stay. A node that changed after the state `seen`
+/// may have been down when the plan was made.
 fn is_good(view: &View, task: &Task, seen: u64) -> bool {
     let has_ended = |other: &Arc<Task>| !other.is_wanted() || other.status.state.is_terminal();
     if view.loses_volume(task) || task.beside.is_some_and(|other| view.task(other).is_none_or(has_ended)) {

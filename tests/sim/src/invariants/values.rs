@@ -1,5 +1,6 @@
-//! I13: a secret or config is only on a node with a task that is to start and gets it, and it goes when that runs. While a node cannot be reached
-//! nobody can tell it to forget one; its memory is all that has it.
+//! Invariant: a node holds a secret or config only while it has a starting task that mounts it, and
+//! discards it once the task is running. An unreachable node cannot be told to discard it, but
+//! holds it only in memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,14 +11,15 @@ use cluster_types::{Delivery, NodeId, NodeValue, Task, TaskState, ValueKey};
 use super::Found;
 use crate::event::Stream;
 
-/// Within so many milliseconds a node in session has forgotten what it needs no longer.
+/// The time within which a connected node must discard a secret or config that it no longer needs.
 const GONE: u64 = 3_000;
 
-/// What was found on hosts that need it no longer: since when, in which session. One that came again since is another.
+/// The unneeded secrets and configs on each host, with the time and session in which they were
+/// first seen. A copy that was sent again counts as new.
 #[derive(Default)]
 pub(super) struct Values(BTreeMap<(usize, ValueKey), (u64, Stream, Arc<NodeValue>)>);
 
-/// Whether a node needs a value for a task that it is to start.
+/// Returns whether a node needs a secret or config for a task that has not started yet.
 pub(crate) fn needs(view: &View, node: NodeId, key: &ValueKey) -> bool {
     let is_to_start = |task: &Task| task.is_wanted() && task.status.state >= TaskState::Assigned && task.status.state < TaskState::Running;
     let gets = |task: &Task| {
@@ -27,23 +29,24 @@ pub(crate) fn needs(view: &View, node: NodeId, key: &ValueKey) -> bool {
     view.tasks_on_node(node).any(|task| is_to_start(task) && key.task.is_none_or(|own| own == task.id) && gets(task))
 }
 
-/// A leader sends values to a node.
+/// Checks the secrets and configs that a leader sends to a node.
 pub(super) fn given(node: NodeId, delivery: &Delivery<NodeValue>, view: &View) -> Found {
     match delivery.put.iter().find(|value| !needs(view, node, &value.key)) {
-        Some(value) => Err(format!("node {} gets {}, which none of its tasks needs", node.short(), print(&value.key))),
+        Some(value) => Err(format!("node {} was sent {}, which none of its tasks needs", node.short(), print(&value.key))),
         None => Ok(()),
     }
 }
 
 impl Values {
-    /// What a host holds without need by what the leader knows, with whom it is in this session.
+    /// Checks how long a host has held the items in `idle`, which it does not need according to the
+    /// leader of `session`.
     pub(super) fn look(&mut self, now: u64, host: usize, session: Option<Stream>, idle: &[Arc<NodeValue>]) -> Found {
         let is_idle = |value: &Arc<NodeValue>| idle.iter().any(|other| Arc::ptr_eq(value, other));
         self.0.retain(|(other, _), (_, stream, value)| *other != host || (Some(*stream) == session && is_idle(value)));
         for (value, stream) in idle.iter().filter_map(|value| Some((value, session?))) {
             let (since, ..) = self.0.entry((host, value.key)).or_insert_with(|| (now, stream, Arc::clone(value)));
             if now > *since + GONE {
-                return Err(format!("host {host} still has {}, which none of its tasks needs for {} ms", print(&value.key), now - *since));
+                return Err(format!("host {host} still has {}, which none of its tasks has needed for {} ms", print(&value.key), now - *since));
             }
         }
         Ok(())

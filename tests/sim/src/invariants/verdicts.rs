@@ -1,5 +1,7 @@
-//! Of our own: an update that bears no failure does not go on, let alone complete, over one that it was to watch for. Judged by what the
-//! leader's pass saw: what is reported meanwhile is for the next one.
+//! Invariant: an update that tolerates no failures does not continue or complete after a task fails
+//! within the monitor period.
+//!
+//! The check uses the state that the leader's pass saw. Later reports are handled by the next pass.
 
 use cluster_decide::Plan;
 use cluster_state::View;
@@ -11,7 +13,7 @@ pub(super) fn judge(view: &View, plan: &Plan) -> Found {
     for change in &plan.changes {
         let Change::Service(id, ServiceStep::Update(status)) = change else { continue };
         let Some((service, before)) = view.service(*id).and_then(|service| Some((service, service.update.as_ref()?))) else { continue };
-        // What had failed when an update began, or was resumed, is not its affair.
+        // Failures from before the update started or was resumed do not count.
         let is_same = before.forgiven == status.forgiven;
         if is_same && (status.state.is_running() || status.state.is_completed()) {
             goes_on(service, before, status, view)?;
@@ -30,7 +32,7 @@ fn goes_on(service: &Service, before: &UpdateStatus, status: &UpdateStatus, view
         is_of_update && has_failed(task, config) && task.life.ended_at > before.counted && !is_repeated(task, before, view)
     };
     match view.tasks_of_service(service.id).find(is_failure) {
-        Some(task) => Err(format!("the update of {} goes on, and its task {} failed", service.spec.name, task.id.short())),
+        Some(task) => Err(format!("the update of {} continued although its task {} failed", service.spec.name, task.id.short())),
         None => Ok(()),
     }
 }
@@ -40,7 +42,8 @@ fn has_failed(task: &Task, config: UpdateConfig) -> bool {
     by_itself && task.life.ended.is_some_and(|ended| task.life.ran.is_none_or(|ran| ended.since(ran) < config.monitor))
 }
 
-/// Whether its place has failed before: that counted once, and may have been borne before the user said otherwise.
+/// Returns whether the slot has failed before. That failure was already counted, and may have been
+/// tolerated under earlier settings.
 fn is_repeated(task: &Task, before: &UpdateStatus, view: &View) -> bool {
     let is_here = |other: &Task| other.slot == task.slot && (task.slot != 0 || other.node == task.node);
     let is_counted = |other: &Task| other.life.ended_at > before.forgiven && other.life.ended_at <= before.counted;

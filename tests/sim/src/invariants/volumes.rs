@@ -1,6 +1,9 @@
-//! Of our own: the data of a volume is on one node, is there whenever a container gets the volume, and goes only when a client names it. Two tasks
-//! of one slot never write to it at the same time, and none writes to a copy that it has left behind. It moves whole: what arrives is what was there
-//! when the last user had ended. Volumes whose name begins with `fresh` may begin anew elsewhere, when their node is lost.
+//! Invariant: a volume's data is on exactly one node, is present whenever a container mounts the
+//! volume, and is deleted only at a client's request.
+//!
+//! Two tasks of one slot never write to it at the same time, and no task writes to a stale copy. A
+//! move is complete: the data that arrives is the data from when the last user stopped. Volumes
+//! whose name starts with `fresh` may restart empty on another node if their node is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,23 +14,26 @@ use super::Found;
 use crate::errand::Errand;
 use crate::host::Host;
 
-/// Where the data of each volume is, and what it is.
+/// The location and content of each volume's data.
 #[derive(Default)]
 pub(super) struct Volumes {
     data: BTreeMap<NamedId, Data>,
-    /// What came to nodes whole, by its name, with the host.
+    /// The complete copies that nodes have received, by node and volume name, with the host and the
+    /// content.
     copies: BTreeMap<(NodeId, String), (usize, u64)>,
-    /// Data that no volume has any more, and that nobody has named: its volume was forgotten, or began anew elsewhere.
+    /// Orphaned data that no client has asked to delete. Its volume's record was removed, or the
+    /// volume restarted empty elsewhere.
     left: BTreeSet<(usize, String)>,
-    /// The names of volumes that clients had forgotten, with their old copies.
+    /// The names of volumes of which clients removed only the record. Their stale copies remain
+    /// too.
     forgotten: BTreeSet<String>,
-    /// The host of each node on which a container has had a volume.
+    /// The host of each node on which a container has mounted a volume.
     hosts: BTreeMap<NodeId, usize>,
-    /// The volumes that clients want gone.
+    /// The volumes that clients have asked to delete.
     asked: BTreeMap<Errand, NamedId>,
 }
 
-/// A folder.
+/// A volume's directory on a host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Data {
     name: String,
@@ -36,7 +42,7 @@ struct Data {
 }
 
 impl Volumes {
-    /// The state says something else of a volume.
+    /// Processes a change to a volume's record.
     pub(super) fn follow(&mut self, event: &Event, view: &View) -> Found {
         let Object::Named(named) = &event.object else { return Ok(()) };
         let Some(now) = volume(&event.object) else { return Ok(()) };
@@ -48,7 +54,8 @@ impl Volumes {
         let Some(before) = event.before.as_ref().and_then(volume) else { return Ok(()) };
         let Some(left) = before.node.filter(|_| before.node != now.node) else { return Ok(()) };
         if let Some(moving) = before.moving.as_ref().filter(|moving| now.node == Some(moving.to)) {
-            // A volume that was placed back on a node has the directory that it once left there, and the move has copied that directory.
+            // A volume that was placed back on a node reuses its old directory there, and the move
+            // has copied that directory.
             if let Some(host) = self.hosts.get(&left) {
                 self.left.remove(&(*host, named.name.clone()));
             }
@@ -56,7 +63,7 @@ impl Volumes {
         }
         let is_there = view.node(left).is_some_and(|node| node.status.state != NodeState::Down);
         if is_there || !may_begin_anew(&named.name) {
-            return Err(format!("volume {} leaves node {}, which has its data", named.name, left.short()));
+            return Err(format!("volume {} was reassigned from node {}, which has its data", named.name, left.short()));
         }
         let left = self.data.remove(&named.id);
         self.left.extend(left.map(|data| (data.host, data.name)));
@@ -66,46 +73,47 @@ impl Volumes {
     fn arrived(&mut self, named: &Named, to: NodeId) -> Found {
         let name = &named.name;
         let copy = self.copies.remove(&(to, name.clone()));
-        let Some((host, data)) = copy else { return Err(format!("volume {name} is on node {}, and its data is not", to.short())) };
+        let Some((host, data)) = copy else { return Err(format!("volume {name} is recorded on node {}, but its data is not there", to.short())) };
         let before = self.data.insert(named.id, Data { name: name.clone(), host, data });
         match before.filter(|before| before.data != data) {
-            Some(before) => Err(format!("volume {name} moved from host {} to {host} while it was written to", before.host)),
+            Some(before) => Err(format!("volume {name} moved from host {} to {host} while it was being written to", before.host)),
             None => Ok(()),
         }
     }
 
-    /// A client wants a volume gone.
+    /// Records that a client asked to delete a volume.
     pub(super) fn asked(&mut self, errand: Errand, volume: NamedId) {
         self.asked.insert(errand, volume);
     }
 
-    /// A client has the state forget a volume, wherever its data is.
+    /// Records that a client removed only the record of a volume.
     pub(super) fn forgets(&mut self, name: &str) {
         self.forgotten.insert(name.to_owned());
     }
 
-    /// All of a volume's data came to a host.
+    /// Records that a host received all of a volume's data.
     pub(super) fn copied(&mut self, host: usize, node: NodeId, name: &str, data: u64) {
         self.copies.insert((node, name.to_owned()), (host, data));
     }
 
-    /// A host deletes the folder of a volume.
+    /// Checks that a host was allowed to delete a volume's directory.
     pub(super) fn deleted(&mut self, host: usize, name: &str, errand: Option<Errand>) -> Found {
         let asked = errand.and_then(|errand| self.asked.get(&errand));
         let is_here = |data: &Data| data.host == host && data.name == name;
         let lost = self.data.iter().find(|(id, data)| is_here(data) && asked != Some(id));
         if lost.is_some() || errand.is_none() {
-            return Err(format!("host {host} deletes the data of volume {name}, and nobody asked for that"));
+            return Err(format!("host {host} deleted the data of volume {name} without a request"));
         }
         if self.left.remove(&(host, name.to_owned())) && asked.is_none() {
-            return Err(format!("host {host} deletes data of an earlier volume {name}, which nobody has named"));
+            return Err(format!("host {host} deleted the orphaned data of an earlier volume {name} without a request"));
         }
         self.data.retain(|_, data| !is_here(data));
         self.copies.retain(|(_, copy), (at, _)| (*at, copy.as_str()) != (host, name));
         Ok(())
     }
 
-    /// A container gets a volume, with what is in it; perhaps beside another one on the same host.
+    /// Checks the data that a container mounts. `beside` is another container on the same host that
+    /// uses the volume.
     pub(super) fn opened(
         &mut self,
         (host, node): (usize, NodeId),
@@ -120,7 +128,8 @@ impl Volumes {
             return Err(format!("tasks {} and {} both write to volume {name}", task.short(), other.short()));
         }
         if may_begin_anew(name) && matches!(&volume.content, Content::Volume(volume) if volume.node != Some(node)) {
-            // Its host was lost, and does not know yet that the others went on without it.
+            // The host was declared lost, and has not yet learned that the volume was recreated
+            // elsewhere.
             self.left.insert((host, name.clone()));
             return Ok(());
         }
@@ -136,26 +145,28 @@ impl Volumes {
         }
     }
 
-    /// A container writes to a folder. `volume` is the one that it has, if the state knows the task.
+    /// Records a container's write. `volume` is the volume that the task mounts, if the task is
+    /// still in the state.
     pub(super) fn written(&mut self, host: usize, volume: Option<&Named>, name: &str, data: u64) -> Found {
         self.data.values_mut().filter(|has| has.host == host && has.name == name).for_each(|has| has.data = data);
         let elsewhere = volume.and_then(|volume| self.data.get(&volume.id)).filter(|has| has.host != host && !may_begin_anew(name));
         elsewhere.map_or(Ok(()), |has| Err(format!("a container on host {host} writes to volume {name}, which is on host {}", has.host)))
     }
 
-    /// A host has a new disk, or is none of the cluster's any more.
+    /// Forgets the data of a host that has a new disk or has left the cluster.
     pub(super) fn lost(&mut self, host: usize) {
         self.data.retain(|_, data| data.host != host);
         self.copies.retain(|_, (at, _)| *at != host);
         self.left.retain(|(at, _)| *at != host);
     }
 
-    /// Once all is quiet: nothing moves, all data is there, and nothing else.
+    /// Checks that, once the cluster has settled, no volume is moving, all data is present and no
+    /// other data is left.
     pub(super) fn look(&self, hosts: &[Host], view: &View) -> Found {
         for named in view.named_of(cluster_types::NamedKind::Volume, "") {
             let Content::Volume(volume) = &named.content else { continue };
             if volume.moving.is_some() || !volume.remains.is_empty() {
-                return Err(format!("volume {} still moves, or nodes have old copies of it: {:?}", named.name, volume.remains));
+                return Err(format!("volume {} is still moving, or nodes have stale copies of it: {:?}", named.name, volume.remains));
             }
         }
         let is_there = |data: &Data| hosts[data.host].volumes.get(&data.name) == Some(data.data);

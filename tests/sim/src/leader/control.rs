@@ -1,4 +1,5 @@
-//! What clients ask for: turned into changes over the leader's view and proposed, all or nothing. As the control API of the manager.
+//! Models the manager's control API, which turns each client request into changes and proposes them
+//! as one atomic entry.
 
 mod image;
 mod stack;
@@ -25,7 +26,7 @@ use crate::context::Context;
 use crate::manager::Manager;
 
 impl Manager {
-    /// A client's request arrives.
+    /// Handles a client's request.
     pub(crate) fn serve(&mut self, origin: Origin, request: &Arc<Request>, context: &mut Context) {
         if self.leader.is_none() {
             return answer(origin, Answer::NotLeading(self.leads), context);
@@ -47,7 +48,7 @@ impl Manager {
         }
     }
 
-    /// Proposes what a client asked for. The index that it has if it is applied.
+    /// Proposes a client's changes. Returns the index that the entry will have if it is committed.
     fn submit(&mut self, origin: Origin, request: RequestId, changes: Vec<Change>, context: &mut Context) -> Option<u64> {
         let entry = Entry { request, at: self.now(context), mode: EntryMode::Atomic, changes };
         let index = self.propose(entry, context);
@@ -63,7 +64,7 @@ fn author() -> Author {
     Author { by: "client".to_owned(), message: String::new() }
 }
 
-/// The changes that a wish means over a view, or why it cannot be.
+/// Returns the changes that implement a request in the given state, or the reason to reject it.
 fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>, String> {
     let made = IdStream::new(0, request.key.bits());
     match &request.wish {
@@ -149,7 +150,8 @@ fn create_network(view: &View, id: NetworkId, spec: &NetworkSpec) -> Result<Vec<
     Ok(vec![Change::Create(Object::Network(Arc::new(network)))])
 }
 
-/// No requests are simulated. Canaries that wait for a verdict get the figures that the user would have steered by: good, bad or too few.
+/// Returns the changes for a rollout action. HTTP requests are not simulated, so canaries under
+/// analysis get statistics that match the action: good, bad or insufficient.
 fn steered(service: &Service, steer: Steer) -> Vec<Change> {
     if !service.awaits_verdict() {
         return vec![Change::Service(service.id, ServiceStep::Steer(service.spec_version, steer))];

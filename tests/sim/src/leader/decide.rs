@@ -1,5 +1,5 @@
-//! The leader loop: an event or a due timer wakes it, it runs a pass, proposes the plan, and looks again. As `leader/decide.rs` of the
-//! manager.
+//! Models the leader loop. An event or a timer wakes it; it then runs a planning pass, proposes the
+//! plan and repeats.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,26 +12,28 @@ use crate::context::Context;
 use crate::event::Event;
 use crate::manager::Manager;
 
-/// The longest sleep without an event.
+/// The longest time that the loop sleeps without an event.
 const LOOK_AGAIN: u64 = 30_000;
-/// After a plan that could not be proposed.
+/// The delay after a failed proposal.
 const RETRY: u64 = 100;
 
-/// Where the loop is.
+/// The state of the leader loop.
 pub(super) enum Deciding {
-    /// It waits, with what the next pass must look at.
+    /// Waiting, with the objects that the next pass must examine.
     Rests(Dirty),
-    /// These entries are on their way, since then. Afterwards there is this to look at, besides what the events say.
+    /// Waiting for these entries to be applied. The next pass examines `carry` in addition to the
+    /// objects in the events.
     Proposes { entries: BTreeSet<u64>, carry: Dirty, since: u64 },
-    /// A plan was not applied in time, and may be later: nothing is decided before an entry behind it is applied.
+    /// A plan timed out but may still be applied. Planning is suspended until a later entry has
+    /// been applied.
     Settles { since: u64 },
 }
 
-/// A loop that stands for so long is wedged: leadership is given up.
+/// If the loop is stuck for this long, the leader steps down.
 const WEDGED: u64 = 5_000;
 
 impl Manager {
-    /// Has the loop wake within so many milliseconds.
+    /// Schedules the loop to wake within `within` milliseconds.
     pub(crate) fn wake_decider(&mut self, within: u64, context: &mut Context) {
         let Some(leader) = &mut self.leader else { return };
         let at = context.now + context.chance.within(0..=within);
@@ -41,7 +43,7 @@ impl Manager {
         }
     }
 
-    /// One turn of the loop.
+    /// Runs one iteration of the loop.
     pub(crate) fn decide(&mut self, lead: u64, context: &mut Context) {
         let now = self.now(context);
         let view = self.state.view();
@@ -101,7 +103,7 @@ impl Manager {
         }
     }
 
-    /// Has an entry without changes applied behind the plan whose fate is not known.
+    /// Proposes an empty entry as a barrier after a plan whose outcome is unknown.
     fn settle(&mut self, now: Timestamp, context: &mut Context) {
         let entry = Entry { request: context.chance.id(), at: now, mode: EntryMode::Each, changes: Vec::new() };
         if let Some(index) = self.propose(entry, context) {
@@ -109,7 +111,7 @@ impl Manager {
         }
     }
 
-    /// Gives leadership up when the loop is wedged.
+    /// Steps down if the loop is stuck.
     pub(super) fn watch_decider(&mut self, context: &mut Context) {
         let since = match self.leader.as_ref().map(|leader| &leader.deciding) {
             Some(Deciding::Proposes { since, .. } | Deciding::Settles { since }) => *since,
@@ -120,7 +122,7 @@ impl Manager {
         }
     }
 
-    /// An entry of the plan is applied, or was not in time.
+    /// Handles an entry of the plan that was applied or timed out.
     pub(super) fn proposed(&mut self, index: u64, is_applied: bool, context: &mut Context) {
         let Some(leader) = &mut self.leader else { return };
         let (entries, carry, since) = match &mut leader.deciding {
@@ -150,7 +152,8 @@ impl Manager {
 }
 
 impl super::Leader {
-    /// When each node was last heard, open session or not.
+    /// Returns the time of the last message from each node, whether or not its session is still
+    /// open.
     fn heard(&self) -> BTreeMap<NodeId, Timestamp> {
         let heard = |node: &super::NodeSessions| node.open.and_then(|open| self.sessions.get(&open)).map(|it| it.heard).or(node.heard);
         self.nodes.iter().filter_map(|(node, sessions)| Some((*node, heard(sessions)?))).collect()

@@ -1,5 +1,5 @@
-//! What nodes do for the leader and its clients: summoned over their sessions, they come over connections of their own. As `control/summon.rs` and
-//! `relay.rs` of the manager.
+//! Models the leader's side of relay requests. It sends a connect-back request over a node's
+//! session, and the node opens a separate connection.
 
 use cluster_types::{NodeId, RequestId};
 
@@ -8,31 +8,32 @@ use crate::errand::{Deed, Ends, Errand, Word};
 use crate::link::DownItem;
 use crate::manager::Manager;
 
-/// How long a node may take to come.
+/// The time within which a node must connect back.
 const ANSWER: u64 = 5_000;
 
-/// An errand that somebody waits for.
+/// A relay request in progress.
 pub(super) struct Called {
     since: u64,
     has_come: bool,
     by: Caller,
 }
 
-/// Who waits.
+/// The operation that a relay request belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Caller {
-    /// A client who removes a volume.
+    /// A volume removal for this client.
     Removal(usize),
-    /// Whoever tidies up after moves.
+    /// The cleanup after volume moves.
     Tidy,
-    /// A move, for the node that is to have nothing of the volume yet, that gets the data, or that has it.
+    /// A volume move, which checks the destination for existing data, imports to the destination or
+    /// exports from the source.
     Look(RequestId),
     Import(RequestId),
     Export(RequestId),
 }
 
 impl Manager {
-    /// Has a node come and do something.
+    /// Asks a node to connect back and perform an action.
     pub(super) fn summon(&mut self, node: NodeId, deed: Deed, by: Caller, context: &mut Context) -> Result<Errand, String> {
         let manager = (self.id, self.life);
         let Some(leader) = &mut self.leader else { return Err("it leads no longer".to_owned()) };
@@ -46,7 +47,8 @@ impl Manager {
         Ok(errand)
     }
 
-    /// A node says something in an errand. If nobody waits for it any more, it hears that.
+    /// Handles a node's message on a relay connection. If the request has been abandoned,
+    /// disconnects the node.
     pub(crate) fn hear_errand(&mut self, errand: Errand, word: Word, context: &mut Context) {
         let Some(called) = self.leader.as_mut().and_then(|leader| leader.called.get_mut(&errand)) else {
             return context.tell_errand(errand, true, Word::Gone);
@@ -68,21 +70,21 @@ impl Manager {
         }
     }
 
-    /// Nobody waits for an errand any more.
+    /// Abandons a relay request.
     pub(super) fn dismiss(&mut self, errand: Errand, context: &mut Context) {
         if self.leader.as_mut().is_some_and(|leader| leader.called.remove(&errand).is_some()) {
             context.tell_errand(errand, true, Word::Gone);
         }
     }
 
-    /// The same for all errands of somebody.
+    /// Abandons all relay requests whose owner matches a predicate.
     pub(super) fn dismiss_all(&mut self, is_his: impl Fn(Caller) -> bool, context: &mut Context) {
         let called = self.leader.iter().flat_map(|leader| &leader.called);
         let his: Vec<Errand> = called.filter(|(_, called)| is_his(called.by)).map(|(errand, _)| *errand).collect();
         his.into_iter().for_each(|errand| self.dismiss(errand, context));
     }
 
-    /// Gives up nodes that do not come.
+    /// Fails the requests whose nodes did not connect back in time.
     pub(super) fn end_late_errands(&mut self, context: &mut Context) {
         let called = self.leader.iter().flat_map(|leader| &leader.called);
         let is_late = |called: &Called| !called.has_come && context.now > called.since + ANSWER;

@@ -1,5 +1,8 @@
-//! Moves of volumes: their tasks end, the data goes from node to node, then the volumes are there. As `control/volume/moving.rs` of the manager, one
-//! step at a time: the client, the leader or a node may be gone between any two.
+//! Models how the leader moves volumes: it stops their tasks, copies the data between nodes and
+//! records the new location.
+//!
+//! The move runs one step at a time. The client, the leader or a node can fail between any two
+//! steps.
 
 use std::sync::Arc;
 
@@ -15,41 +18,41 @@ use crate::errand::{Deed, Errand, Word};
 use crate::event::Event;
 use crate::manager::Manager;
 
-/// How often it is looked whether all is still as it was thought to be.
+/// The interval at which a move rechecks the state.
 const LOOK: u64 = 200;
-/// How long a node may take to delete what an earlier move left there.
+/// The time within which a node must delete the stale copy from an earlier move.
 const CLEARING: u64 = 20_000;
 
-/// What moves where, and who waits for it.
+/// A volume move in progress.
 pub(super) struct Move {
     pub(super) origin: Origin,
     volumes: Vec<Arc<Named>>,
     to: NodeId,
     stage: Stage,
-    /// When it is looked next whether a node is lost.
+    /// The time of the next check for a lost node.
     looks_at: u64,
-    /// The entry with which the volumes arrived.
+    /// The entry that recorded the volumes' new location.
     arrived: Option<(u64, RequestId)>,
 }
 
-/// How far it is.
+/// The stage of a move.
 enum Stage {
-    /// The other node deletes an old copy, at most until then.
+    /// Waiting, until this deadline, for the destination to delete a stale copy.
     Clears(u64),
-    /// It says whether it has data of so many of the volumes, which nobody knows of.
+    /// Checking that the destination has no untracked data for the volume at this index.
     Looks(usize),
     Leaves,
-    /// The tasks end.
+    /// Waiting for the tasks to stop.
     Stops,
-    /// The volume with this place among them is copied, into this errand.
+    /// Copying the volume at this index, through this relay connection.
     Copies(usize, Errand),
     Arrives,
-    /// It came to nothing, for this reason.
+    /// Rolling back, for this reason.
     Stays(String),
 }
 
 impl Manager {
-    /// Looks at what is in the way of a move, and begins.
+    /// Validates a move and starts it.
     pub(super) fn begin_move(&mut self, origin: Origin, (names, to): (&[String], NodeId), context: &mut Context) {
         let (now, view) = (self.now(context), self.state.view());
         let found: Option<Vec<Arc<Named>>> = names.iter().map(|name| view.volumes_named(name).next().cloned()).collect();
@@ -72,7 +75,7 @@ impl Manager {
         }
     }
 
-    /// Looks at a move that waits for something in the state.
+    /// Polls a move that is waiting for a change in the state.
     pub(crate) fn look_at_move(&mut self, lead: u64, id: RequestId, context: &mut Context) {
         let view = self.state.view();
         let Some(leader) = self.leader.as_mut().filter(|leader| leader.number == lead) else { return };
@@ -97,7 +100,8 @@ impl Manager {
         self.look_again(id, LOOK / 2..=LOOK, context);
     }
 
-    /// What the other node has in the place of a volume would be deleted with what a move leaves there that comes to nothing.
+    /// Checks that the destination has no data under the volume's name, because the cleanup after a
+    /// failed move would delete it.
     fn look_for_data(&mut self, id: RequestId, place: usize, context: &mut Context) {
         let Some(job) = self.leader.as_mut().and_then(|leader| leader.moves.get_mut(&id)) else { return };
         let Some(named) = job.volumes.get(place) else { return self.leave_home(id, context) };
@@ -108,7 +112,7 @@ impl Manager {
         }
     }
 
-    /// The other node has looked.
+    /// Handles the destination's response to that check.
     pub(super) fn looked(&mut self, id: RequestId, word: Word, context: &mut Context) {
         let Some(job) = self.leader.as_ref().and_then(|leader| leader.moves.get(&id)) else { return };
         let Stage::Looks(place) = job.stage else { return };
@@ -120,7 +124,7 @@ impl Manager {
         }
     }
 
-    /// From here on nobody gets the volumes, and nobody removes them.
+    /// Marks the volumes as moving. After that, no task can use them and no client can remove them.
     fn leave_home(&mut self, id: RequestId, context: &mut Context) {
         let Some(leader) = &mut self.leader else { return };
         let Some(job) = leader.moves.get_mut(&id) else { return };
@@ -132,7 +136,7 @@ impl Manager {
         self.step_move(id, &VolumeStep::Leave(VolumeMove { id, to }), context);
     }
 
-    /// Each volume takes the step, or none does.
+    /// Proposes the step for all volumes in one atomic entry.
     fn step_move(&mut self, id: RequestId, step: &VolumeStep, context: &mut Context) {
         let at = self.now(context);
         let Some(job) = self.leader.as_ref().and_then(|leader| leader.moves.get(&id)) else { return };
@@ -145,7 +149,7 @@ impl Manager {
         }
     }
 
-    /// A step is in the state, or was refused, or nobody knows.
+    /// Handles a step that was applied, was rejected or has an unknown outcome.
     pub(super) fn stepped(&mut self, id: RequestId, step: Result<(u64, RequestId), String>, context: &mut Context) {
         let Some(job) = self.leader.as_mut().and_then(|leader| leader.moves.get_mut(&id)) else { return };
         match (&job.stage, step) {
@@ -163,7 +167,8 @@ impl Manager {
         }
     }
 
-    /// Has the other node take the volume with this place among them, or the state know that all are there.
+    /// Starts copying the volume at index `place`, or records the new location if all volumes have
+    /// been copied.
     fn bring(&mut self, id: RequestId, place: usize, context: &mut Context) {
         let Some(job) = self.leader.as_mut().and_then(|leader| leader.moves.get_mut(&id)) else { return };
         let Some(named) = job.volumes.get(place) else {
@@ -184,7 +189,7 @@ impl Manager {
         }
     }
 
-    /// The node that gets the data says something.
+    /// Handles a message from the destination node.
     pub(super) fn taken(&mut self, id: RequestId, errand: Errand, word: Word, context: &mut Context) {
         let view = self.state.view();
         let Some(job) = self.leader.as_ref().and_then(|leader| leader.moves.get(&id)) else { return };
@@ -204,7 +209,7 @@ impl Manager {
         }
     }
 
-    /// The node that has the data says something: it goes on to the other one.
+    /// Handles a message from the source node, and forwards its data to the destination.
     pub(super) fn given(&mut self, id: RequestId, word: Word, context: &mut Context) {
         let Some(job) = self.leader.as_ref().and_then(|leader| leader.moves.get(&id)) else { return };
         let Stage::Copies(_, errand) = job.stage else { return };
@@ -219,7 +224,7 @@ impl Manager {
         }
     }
 
-    /// All is to be as it was. What cannot be taken back now is by whoever tidies up.
+    /// Rolls back a move. The cleanup handles whatever cannot be rolled back now.
     pub(super) fn take_back(&mut self, id: RequestId, reason: &str, context: &mut Context) {
         self.dismiss_all(|by| [Caller::Look(id), Caller::Import(id), Caller::Export(id)].contains(&by), context);
         let Some(leader) = &mut self.leader else { return };
@@ -230,7 +235,8 @@ impl Manager {
         self.step_move(id, &VolumeStep::Stay(id), context);
     }
 
-    /// Whoever asked hears how it ended. It may have been done although it was taken back.
+    /// Reports the result to the client. The move may have succeeded even though a rollback was
+    /// attempted.
     fn end_move(&mut self, id: RequestId, context: &mut Context) {
         let view = self.state.view();
         let Some(job) = self.leader.as_mut().and_then(|leader| leader.moves.remove(&id)) else { return };
@@ -244,7 +250,7 @@ impl Manager {
         }
     }
 
-    /// A client is gone who waited for a move.
+    /// Aborts the moves of a client that has disconnected.
     pub(crate) fn hang_up(&mut self, client: usize, attempt: u64, context: &mut Context) {
         let moves = self.leader.iter().flat_map(|leader| &leader.moves);
         let his = |job: &Move| (job.origin.client, job.origin.attempt) == (client, attempt) && !matches!(job.stage, Stage::Stays(_));
@@ -254,7 +260,7 @@ impl Manager {
 }
 
 impl Move {
-    /// Whether the other node still has something of an earlier move.
+    /// Returns whether the destination still has a stale copy from an earlier move.
     fn finds_remains(&self, view: &View) -> bool {
         let remains =
             |named: &Arc<Named>| view.named(named.id).and_then(|named| volume(named)).is_some_and(|it| it.remains.contains(&self.to));
@@ -265,13 +271,13 @@ impl Move {
         self.volumes.iter().any(|named| view.volume_user(named.id).is_some())
     }
 
-    /// Whether one of the nodes is called down.
+    /// Returns whether a source node or the destination is down.
     fn is_lost(&self, view: &View) -> bool {
         let homes = self.volumes.iter().filter_map(|named| home(view, named));
         homes.chain([self.to]).any(|id| view.node(id).is_none_or(|node| node.status.state == NodeState::Down))
     }
 
-    /// While it is about to begin, nobody removes a volume.
+    /// Returns whether the first step is being proposed. No volume may be removed during that time.
     pub(super) fn is_leaving(&self) -> bool {
         matches!(self.stage, Stage::Leaves)
     }
@@ -281,7 +287,7 @@ impl Move {
     }
 }
 
-/// Where a volume is now: another move may have ended since the first look at it.
+/// Returns the volume's current node. Another move may have finished since this one was validated.
 fn home(view: &View, named: &Named) -> Option<NodeId> {
     volume(view.named(named.id)?)?.node
 }

@@ -1,4 +1,5 @@
-//! What nodes report on its way into the log: the newest of each task, batched over all sessions.
+//! Models how the leader writes status reports to the log. It keeps the latest status of each task
+//! and batches all sessions together.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,26 +12,26 @@ use crate::event::{Event, Stream};
 use crate::link::DownItem;
 use crate::manager::Manager;
 
-/// See the module.
+/// The reports that have not been committed yet.
 #[derive(Default)]
 pub(super) struct Reports {
     nodes: Vec<Change>,
     tasks: BTreeMap<TaskId, (NodeId, TaskStatus)>,
-    /// Sessions to tell how many of their statuses are in the log.
+    /// The number of statuses to acknowledge to each session once they are committed.
     acknowledge: BTreeMap<Stream, u64>,
-    /// The proposal that is under way, or is to be made again.
+    /// The proposal that is in flight or must be retried.
     under_way: Option<UnderWay>,
     is_scheduled: bool,
 }
 
-/// What was proposed, and whom to tell.
+/// The proposed changes, and the acknowledgments to send afterwards.
 struct UnderWay {
     changes: Vec<Change>,
     entries: BTreeSet<u64>,
     acknowledge: BTreeMap<Stream, u64>,
 }
 
-/// After a proposal that did not get into the log in time.
+/// The delay before retrying a proposal that timed out.
 const RETRY: u64 = 250;
 
 impl Reports {
@@ -40,7 +41,7 @@ impl Reports {
 }
 
 impl Manager {
-    /// A change of a node.
+    /// Queues a change to a node.
     pub(super) fn report_node(&mut self, change: Change, context: &mut Context) {
         if let Some(leader) = &mut self.leader {
             leader.reports.nodes.push(change);
@@ -48,7 +49,7 @@ impl Manager {
         self.schedule_flush(context);
     }
 
-    /// Statuses that a session reported; `received` is how many it has reported in all.
+    /// Queues a session's task statuses. `received` is the session's total so far.
     pub(super) fn report_tasks(
         &mut self,
         from: (Stream, NodeId),
@@ -73,7 +74,7 @@ impl Manager {
         }
     }
 
-    /// Proposes what has come in, or once more what was not applied in time.
+    /// Proposes the queued reports, or retries a proposal that timed out.
     pub(crate) fn flush(&mut self, lead: u64, context: &mut Context) {
         let now = self.now(context);
         let Some(leader) = self.leader.as_mut().filter(|leader| leader.number == lead) else { return };
@@ -100,7 +101,8 @@ impl Manager {
         waits.into_iter().for_each(|index| self.wait_for(index, Waits::Reports, context));
     }
 
-    /// An entry of the proposal is applied, or was not in time: then all is proposed once more.
+    /// Handles an entry that was applied or timed out. After a timeout, the whole proposal is
+    /// retried.
     pub(super) fn flushed(&mut self, index: u64, is_applied: bool, context: &mut Context) {
         let Some(leader) = &mut self.leader else { return };
         let reports = &mut leader.reports;

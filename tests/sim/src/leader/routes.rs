@@ -1,4 +1,4 @@
-//! Wakes the sessions that an event concerns. As `dispatcher/routes.rs` of the manager.
+//! Models how the dispatcher wakes the sessions that an event affects.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::event::Stream;
 use crate::manager::Manager;
 
 impl Manager {
-    /// Follows the events of an entry.
+    /// Processes the events of an entry.
     pub(super) fn route(&mut self, applied: &Applied, context: &mut Context) {
         if applied.events.is_empty() {
             return;
@@ -42,7 +42,8 @@ impl Manager {
         streams.into_iter().for_each(|stream| self.wake_session(stream, context));
     }
 
-    /// Adds the nodes whose network views may change. Whether it may be those of all nodes, or a task drains.
+    /// Adds the nodes whose network views may have changed. Returns `true` if all sessions must be
+    /// woken, because every view may have changed or a task is draining.
     fn shows(&self, events: &[Event], nodes: &mut BTreeSet<NodeId>) -> bool {
         match network_view::concerns(events, &self.state.view()) {
             Concerned::All => return true,
@@ -51,7 +52,7 @@ impl Manager {
         events.iter().any(is_draining)
     }
 
-    /// A node that was called lost just as it came back: its open session says better.
+    /// Marks a node ready again if it was marked down just as it reconnected.
     fn correct(&mut self, node: NodeId, status: &NodeStatus, context: &mut Context) {
         let has_session = self.leader.as_ref().is_some_and(|leader| leader.nodes.get(&node).is_some_and(|node| node.open.is_some()));
         if status.state == NodeState::Ready || !has_session {
@@ -68,7 +69,7 @@ fn is_draining(event: &Event) -> bool {
     event.after().and_then(Object::task).is_some_and(|task| task.status.state == TaskState::Running && !task.is_wanted())
 }
 
-/// The node whose assignments a change of a task changes. A mere report changes none.
+/// Returns the node whose assignments a task change affects. A status report alone affects none.
 fn concerned(task: &Task, before: Option<&Object>, kind: EventKind) -> Option<NodeId> {
     let before = match before {
         Some(Object::Task(before)) if kind == EventKind::Updated => before,

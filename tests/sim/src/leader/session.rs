@@ -1,4 +1,5 @@
-//! One session: what its agent was told so far, and a look at the state that finds what is new for it.
+//! Models one session of the dispatcher: it tracks what the agent has been sent, and sends the
+//! difference to the current state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,16 +19,16 @@ use crate::event::Stream;
 use crate::link::DownItem;
 use crate::manager::Manager;
 
-/// See the module.
+/// The leader's state for one agent session.
 pub(super) struct Session {
     pub(super) node: NodeId,
     pub(super) arrival: Arrival,
     pub(super) stamp: SessionStamp,
     pub(super) heard: Timestamp,
     sent: Option<Assignments>,
-    /// The secrets and configs for that.
+    /// The secrets and configs that were sent.
     given: Option<Items<NodeValue>>,
-    /// The images that it is to fetch for what comes later.
+    /// The image prefetches that were sent.
     ahead: Option<Items<ImageAhead>>,
     pub(super) shown: Shown,
     pub(super) progress: Progress,
@@ -36,12 +37,12 @@ pub(super) struct Session {
     pub(super) is_woken: bool,
 }
 
-/// What the node was shown.
+/// The network view that was sent to the node.
 #[derive(Default)]
 pub(super) struct Shown {
     items: Option<ViewItems>,
     looked: Version,
-    /// When tasks are held back no longer, whatever the nodes say.
+    /// The deadline after which tasks are stopped even if nodes have not acknowledged the view.
     pub(super) due: Option<Timestamp>,
 }
 
@@ -63,7 +64,7 @@ impl Session {
         }
     }
 
-    /// Whether the networks of a new task are in what the node was shown.
+    /// Returns whether the node has been sent all networks of a new task.
     fn shows_networks(&self, assignment: &TaskAssignment) -> bool {
         let Some(shown) = self.shown.items.as_ref().filter(|shown| shown.contains_key(&ViewKey::Own)) else { return true };
         assignment.addresses.iter().all(|has| shown.contains_key(&ViewKey::Network(has.network)))
@@ -71,7 +72,7 @@ impl Session {
 }
 
 impl Manager {
-    /// Looks at the node and its tasks, and sends what is new: first what the network is, then what is to run in it.
+    /// Sends the node whatever has changed: first the network view, then the tasks.
     pub(crate) fn look(&mut self, stream: Stream, context: &mut Context) {
         let (now, grace, view) = (self.now(context), self.grace(), self.state.view());
         let Some(leader) = &mut self.leader else { return };
@@ -110,7 +111,7 @@ impl Manager {
         }
     }
 
-    /// Sends the network view, or what changed in it.
+    /// Sends the network view or the changes to it.
     fn show(&mut self, stream: Stream, view: &View, context: &mut Context) {
         let Some(leader) = &mut self.leader else { return };
         let Some((fabric, index)) = &leader.fabric else { return };
@@ -136,7 +137,7 @@ impl Manager {
 }
 
 impl super::Leader {
-    /// The fabric takes in what was noted.
+    /// Applies the pending events to the network view builder.
     fn follow(&mut self, view: &View) {
         let noted = std::mem::take(&mut self.noted);
         match &mut self.fabric {
@@ -150,7 +151,7 @@ impl super::Leader {
         }
     }
 
-    /// The node's tasks that are not told yet to stop.
+    /// Returns the node's tasks that must not be told to stop yet.
     fn held(&mut self, stream: Stream, node: NodeId, view: &View, (now, grace): (Timestamp, std::time::Duration)) -> BTreeSet<TaskId> {
         let drains = view.tasks_on_node(node).any(|task| task.status.state == TaskState::Running && !task.is_wanted());
         if !drains {

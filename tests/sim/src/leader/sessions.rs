@@ -1,4 +1,4 @@
-//! The sessions of a leader: opened, heard, woken and ended. As the dispatcher of the manager.
+//! Models how the dispatcher opens, serves, wakes and closes sessions.
 
 use std::time::Duration;
 
@@ -12,17 +12,17 @@ use crate::event::{Event, Stream};
 use crate::link::{DownItem, Up};
 use crate::manager::Manager;
 
-/// What is remembered of a node's sessions.
+/// The session history of one node.
 #[derive(Default)]
 pub(super) struct NodeSessions {
     pub(super) open: Option<Stream>,
-    /// When a session that has ended was last heard.
+    /// The time of the last message in a session that has ended.
     pub(super) heard: Option<Timestamp>,
     nonces: Nonces,
 }
 
 impl Manager {
-    /// An agent's message.
+    /// Handles a message from an agent.
     pub(crate) fn hear_agent(&mut self, stream: Stream, message: Up, context: &mut Context) {
         let now = self.now(context);
         let known = self.leader.as_mut().and_then(|leader| leader.sessions.get_mut(&stream));
@@ -86,7 +86,8 @@ impl Manager {
             leader.holding.remove(&old);
         }
         sessions.open = Some(stream);
-        // Whoever waits for this node waits for what it applies from now on.
+        // Sessions that are waiting for this node must now track what it applies in the new
+        // session.
         leader.holding.values_mut().for_each(|seen| *seen = Version(0));
         let stamp = SessionStamp { incarnation: leader.incarnation, term: leader.term, sequence: 0 };
         leader.sessions.insert(stream, Session::new(node, arrival, stamp, now));
@@ -94,7 +95,7 @@ impl Manager {
         self.arrive(stream, node, description, context);
     }
 
-    /// Takes note of the node, greets it and looks at it.
+    /// Records the node's description and status, sends the welcome and schedules the first sync.
     fn arrive(&mut self, stream: Stream, node: NodeId, description: &cluster_types::NodeDescription, context: &mut Context) {
         let view = self.state.view();
         let Some(known) = view.node(node) else {
@@ -119,7 +120,7 @@ impl Manager {
         self.wake_session(stream, context);
     }
 
-    /// A session ends. If it was still its node's, the node is disconnected.
+    /// Closes a session. If it was the node's current session, marks the node disconnected.
     pub(super) fn close(&mut self, stream: Stream, reason: &str, context: &mut Context) {
         let Some(leader) = &mut self.leader else { return };
         let Some(session) = leader.sessions.remove(&stream) else { return };
@@ -146,7 +147,7 @@ impl Manager {
         due.into_iter().for_each(|stream| self.wake_session(stream, context));
     }
 
-    /// Forgets a node that was removed.
+    /// Discards the session state of a removed node.
     pub(super) fn forget(&mut self, node: NodeId, context: &mut Context) {
         let Some(leader) = &mut self.leader else { return };
         let Some(stream) = leader.nodes.remove(&node).and_then(|sessions| sessions.open) else { return };
@@ -157,7 +158,7 @@ impl Manager {
         self.wake_holding(context);
     }
 
-    /// Has a session look at the state soon.
+    /// Schedules a sync of a session.
     pub(super) fn wake_session(&mut self, stream: Stream, context: &mut Context) {
         let Some(session) = self.leader.as_mut().and_then(|leader| leader.sessions.get_mut(&stream)) else { return };
         if !session.is_woken {
@@ -166,7 +167,8 @@ impl Manager {
         }
     }
 
-    /// Wakes the sessions that hold something back, when what all nodes have applied is newer than when they looked.
+    /// Wakes the sessions that are delaying a stop, if all nodes have applied a newer view since
+    /// their last check.
     pub(super) fn wake_holding(&mut self, context: &mut Context) {
         let Some(leader) = &self.leader else { return };
         if leader.holding.is_empty() {

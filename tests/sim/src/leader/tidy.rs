@@ -1,5 +1,7 @@
-//! What moves of volumes leave behind: those that nobody waits for are taken back, and old copies are deleted. As `moving/tidy.rs` of the manager: one
-//! thing after the other, by what the state said when it began to look.
+//! Models the leader's cleanup after volume moves, which rolls back abandoned moves and deletes
+//! stale copies.
+//!
+//! Each round takes its actions from the state at its start, and performs them one at a time.
 
 use std::collections::VecDeque;
 
@@ -13,27 +15,27 @@ use crate::errand::{Deed, Word};
 use crate::event::Event;
 use crate::manager::Manager;
 
-/// After something that could not be done.
+/// The delay before retrying after a failed action.
 const AGAIN: u64 = 2_000;
 
-/// See the module.
+/// The state of the cleanup.
 #[derive(Default)]
 pub(super) struct Tidy {
-    /// What is left to do at this look.
+    /// The remaining actions of this round.
     chores: VecDeque<Chore>,
-    /// Whether all could be done so far.
+    /// Whether all actions of this round have succeeded so far.
     is_tidy: bool,
-    /// Whether a volume has changed since.
+    /// Whether a volume has changed since the round started.
     is_stale: bool,
     state: State,
 }
 
 #[derive(Default, PartialEq, Eq)]
 enum State {
-    /// It waits for a change of a volume.
+    /// Waiting for a volume to change.
     #[default]
     Rests,
-    /// It looks soon.
+    /// A round is scheduled.
     Wakes,
     Works,
 }
@@ -44,14 +46,14 @@ enum Chore {
 }
 
 impl Tidy {
-    /// Whether it has nothing to do.
+    /// Returns whether there is nothing to do.
     pub(super) fn rests(&self) -> bool {
         self.state == State::Rests
     }
 }
 
 impl Manager {
-    /// A volume has changed, or a term has begun.
+    /// Schedules a round, because a volume has changed or a term has started.
     pub(crate) fn wake_tidy(&mut self, context: &mut Context) {
         let Some(leader) = &mut self.leader else { return };
         leader.tidy.is_stale = true;
@@ -66,7 +68,7 @@ impl Manager {
         context.soon(millis, Event::Tidy { manager: self.id, life: self.life, lead: leader.number });
     }
 
-    /// Looks at what is left of moves.
+    /// Starts a round.
     pub(crate) fn tidy(&mut self, lead: u64, context: &mut Context) {
         let view = self.state.view();
         let Some(leader) = self.leader.as_mut().filter(|leader| leader.number == lead) else { return };
@@ -116,7 +118,7 @@ impl Manager {
         }
     }
 
-    /// A node has deleted an old copy, or not.
+    /// Handles a node's response to the deletion of a stale copy.
     pub(super) fn tidied(&mut self, word: Word, context: &mut Context) {
         match (word, self.leader.as_ref().and_then(|leader| leader.tidy.chores.front())) {
             (Word::Done, Some(Chore::Delete(volume, _, node))) => {
@@ -136,7 +138,7 @@ impl Manager {
         }
     }
 
-    /// One thing is done, or could not be.
+    /// Records the result of the current action and starts the next.
     pub(super) fn end_chore(&mut self, is_done: bool, context: &mut Context) {
         let Some(leader) = &mut self.leader else { return };
         leader.tidy.chores.pop_front();

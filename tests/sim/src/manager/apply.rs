@@ -1,4 +1,4 @@
-//! Committed entries, applied in order, and what follows from each.
+//! Applies committed entries in order, and triggers the work that follows from them.
 
 use cluster_types::Object;
 
@@ -6,7 +6,8 @@ use super::{Manager, Role};
 use crate::context::Context;
 use crate::leader::Leader;
 
-/// Applied entries after which a snapshot is made. Few, so that installing one is common.
+/// The number of applied entries between snapshots. It is small, so that followers often need to
+/// install one.
 const SNAPSHOT_EVERY: u64 = 500;
 
 impl Manager {
@@ -32,14 +33,16 @@ impl Manager {
         }
     }
 
-    /// The log begins anew after it: who lacks an entry before gets the snapshot.
+    /// Takes a snapshot and compacts the log. A follower that lacks an earlier entry receives the
+    /// snapshot.
     fn snapshot(&mut self) {
         self.disk.snapshot = self.state.clone();
         self.disk.encoded = None;
         self.disk.log.compact(self.applied);
     }
 
-    /// An elected leader is ready when the mark of its term is applied: its state has all that was committed before.
+    /// Starts the leader's work once the no-op entry of its term is applied. Its state then
+    /// includes everything committed in earlier terms.
     fn begin_lead(&mut self, context: &mut Context) {
         let Role::Leader { mark, .. } = self.role else { return };
         if self.leader.is_none() && self.applied >= mark {

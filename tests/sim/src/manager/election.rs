@@ -1,4 +1,4 @@
-//! Who leads: standing for election, voting, and following.
+//! Raft leader election.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,12 +7,12 @@ use super::{ELECTION, Follower, Logged, Manager, RaftMessage, Role};
 use crate::context::Context;
 
 impl Manager {
-    /// Begins to wait for a sign of life of a leader.
+    /// Restarts the election timeout.
     pub(super) fn wait_for_leader(&mut self, context: &mut Context) {
         self.stand_at = context.now + context.chance.within(ELECTION);
     }
 
-    /// A later term has begun.
+    /// Moves to a newer term as a follower.
     pub(super) fn adopt(&mut self, term: u64, context: &mut Context) {
         self.disk.term = term;
         self.disk.vote = None;
@@ -32,7 +32,7 @@ impl Manager {
         self.role = Role::Follower;
     }
 
-    /// Stands for election.
+    /// Becomes a candidate and requests votes.
     pub(super) fn stand(&mut self, context: &mut Context) {
         self.disk.term += 1;
         self.disk.vote = Some(self.id);
@@ -48,7 +48,8 @@ impl Manager {
         self.elected_by(self.id, context);
     }
 
-    /// Another one stands. It gets the vote if its log has all that was committed.
+    /// Handles a vote request. The vote is granted only if the candidate's log is at least as up to
+    /// date as this one.
     pub(super) fn asked(&mut self, from: usize, term: u64, (last_term, last): (u64, u64), context: &mut Context) {
         let own = (self.disk.log.last_term(), self.disk.log.last());
         let is_current = (last_term, last) >= own;
@@ -60,7 +61,7 @@ impl Manager {
         context.tell(self.id, from, RaftMessage::Vote { term: self.disk.term, is_granted });
     }
 
-    /// A vote for this manager in its term.
+    /// Counts a vote in the current term, and becomes the leader on a majority.
     pub(super) fn elected_by(&mut self, voter: usize, context: &mut Context) {
         let Role::Candidate { votes } = &mut self.role else { return };
         *votes |= 1 << voter;
@@ -81,7 +82,7 @@ impl Manager {
         self.replicate(context);
     }
 
-    /// Whether a message of `from` is one of the leader of this term.
+    /// Accepts `from` as the leader and returns `true`, unless its term is outdated.
     pub(super) fn follows(&mut self, from: usize, term: u64, context: &mut Context) -> bool {
         if term < self.disk.term {
             context.tell(self.id, from, RaftMessage::Appended { term: self.disk.term, is_match: false, matched: 0 });

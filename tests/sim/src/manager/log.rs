@@ -1,25 +1,26 @@
-//! A manager's log on its disk: entries from some index on, of which the first ones are synced and survive a power cut.
+//! A manager's simulated Raft log. A prefix of its entries is synced and survives a power loss.
 
 use std::sync::Arc;
 
 use cluster_seeds::Chance;
 use cluster_types::Entry;
 
-/// One entry with the term of the leader that appended it; none is the mark of a new leader.
+/// An entry with the term in which it was appended. `None` is the no-op entry of a new leader.
 #[derive(Debug)]
 pub(crate) struct Logged {
     pub(crate) term: u64,
     pub(crate) entry: Option<Entry>,
 }
 
-/// See the module. Entries up to `base` are in the snapshot.
+/// The log entries after `base`. Entries up to `base` are in the snapshot.
 #[derive(Debug, Default)]
 pub(crate) struct Log {
     base: u64,
     base_term: u64,
     entries: Vec<Arc<Logged>>,
     synced: u64,
-    /// Counts the times that its end was cut off: what was being synced before says nothing about what came after.
+    /// The number of truncations. A sync that started before a truncation does not cover the
+    /// entries appended after it.
     epoch: u64,
 }
 
@@ -49,12 +50,12 @@ impl Log {
         self.entries.get(usize::try_from(place).ok()?)
     }
 
-    /// The term of an entry; none when it is not there any more, or not yet.
+    /// Returns the term of an entry, or `None` if it was compacted or does not exist yet.
     pub(crate) fn term_at(&self, index: u64) -> Option<u64> {
         if index == self.base { Some(self.base_term) } else { self.get(index).map(|logged| logged.term) }
     }
 
-    /// Entries after an index.
+    /// Returns up to `most` entries after `index`.
     pub(crate) fn after(&self, index: u64, most: usize) -> Vec<Arc<Logged>> {
         let skip = usize::try_from(index.saturating_sub(self.base)).unwrap_or(usize::MAX);
         self.entries.iter().skip(skip).take(most).cloned().collect()
@@ -65,7 +66,7 @@ impl Log {
         self.last()
     }
 
-    /// Cuts off what is from an index on.
+    /// Removes the entries from index `from` on.
     pub(crate) fn truncate(&mut self, from: u64) {
         let keep = usize::try_from(from.saturating_sub(self.base + 1)).unwrap_or(0);
         self.entries.truncate(keep);
@@ -73,14 +74,15 @@ impl Log {
         self.epoch += 1;
     }
 
-    /// Entries up to an index are on the disk, if they are still those of the time when that was asked for.
+    /// Marks the entries up to `upto` as synced, unless the log was truncated after the sync
+    /// started.
     pub(crate) fn note_synced(&mut self, epoch: u64, upto: u64) {
         if epoch == self.epoch {
             self.synced = self.synced.max(upto.min(self.last()));
         }
     }
 
-    /// Entries up to an index are in a snapshot now.
+    /// Removes the entries up to `upto`, which are now in a snapshot.
     pub(crate) fn compact(&mut self, upto: u64) {
         let Some(term) = self.term_at(upto) else { return };
         let gone = usize::try_from(upto - self.base).unwrap_or(0);
@@ -89,12 +91,13 @@ impl Log {
         self.synced = self.synced.max(upto);
     }
 
-    /// A snapshot takes the place of everything.
+    /// Replaces the whole log with a snapshot.
     pub(crate) fn reset(&mut self, index: u64, term: u64) {
         *self = Self { base: index, base_term: term, entries: Vec::new(), synced: index, epoch: self.epoch + 1 };
     }
 
-    /// The power goes: of what was not synced, some of the first entries may be on the disk all the same. Whether anything was lost.
+    /// Simulates a power loss, which a random prefix of the unsynced entries survives. Returns
+    /// whether any entry was lost.
     pub(crate) fn crash(&mut self, chance: &mut Chance) -> bool {
         let unsynced = self.last() - self.synced;
         let survive = chance.below(unsynced + 1);

@@ -1,4 +1,4 @@
-//! The log on its way from the leader to the others, and when an entry is committed.
+//! Raft log replication and commitment.
 
 use std::sync::Arc;
 
@@ -7,11 +7,11 @@ use cluster_state::State;
 use super::{Follower, Logged, Manager, RaftMessage, Role};
 use crate::context::Context;
 
-/// Entries in one message.
+/// The maximum number of entries in one message.
 const MOST: usize = 64;
 
 impl Manager {
-    /// Sends what each follower was not sent yet.
+    /// Sends each follower the entries that it has not been sent yet.
     pub(super) fn replicate(&mut self, context: &mut Context) {
         for other in self.others() {
             let Role::Leader { followers, .. } = &mut self.role else { return };
@@ -25,7 +25,7 @@ impl Manager {
         }
     }
 
-    /// A sign of life to all, with all that they lack as far as is known.
+    /// Sends a heartbeat to every follower, with the entries that it appears to lack.
     pub(super) fn beat(&mut self, context: &mut Context) {
         for other in self.others() {
             let Role::Leader { followers, .. } = &mut self.role else { return };
@@ -57,7 +57,7 @@ impl Manager {
         context.tell(self.id, to, message);
     }
 
-    /// Takes entries of the leader in, or says that they do not follow what is here.
+    /// Appends the leader's entries, or rejects them if they do not follow the local log.
     pub(super) fn append_after(
         &mut self,
         (previous, previous_term): (u64, u64),
@@ -68,7 +68,7 @@ impl Manager {
     ) {
         let log = &mut self.disk.log;
         if previous > log.base() && log.term_at(previous) != Some(previous_term) {
-            // What is committed here is in every leader's log.
+            // Every leader has the committed entries, so it can resume from the commit index.
             let refusal = RaftMessage::Appended { term: self.disk.term, is_match: false, matched: self.commit };
             return context.tell(self.id, leader, refusal);
         }
@@ -94,14 +94,14 @@ impl Manager {
         self.commit_upto(commit.min(self.verified), context);
     }
 
-    /// Tells the leader what is on the disk here.
+    /// Tells the leader which entries are synced on this manager.
     pub(super) fn acknowledge(&mut self, leader: usize, context: &mut Context) {
         let synced = if cluster_types::bug!(AckBeforeSync) { self.disk.log.last() } else { self.disk.log.synced() };
         let matched = synced.min(self.verified);
         context.tell(self.id, leader, RaftMessage::Appended { term: self.disk.term, is_match: true, matched });
     }
 
-    /// A follower's answer.
+    /// Handles a follower's response to an append.
     pub(super) fn answered(&mut self, from: usize, is_match: bool, matched: u64, context: &mut Context) {
         let last = self.disk.log.last();
         let Role::Leader { followers, .. } = &mut self.role else { return };
@@ -117,7 +117,8 @@ impl Manager {
         self.send(from, next, context);
     }
 
-    /// Commits what a majority has on disk: entries of this term, and with them all before.
+    /// Commits the latest entry of this term that a majority has on disk, and with it all earlier
+    /// entries.
     pub(super) fn advance(&mut self, context: &mut Context) {
         let majority = self.majority();
         let Role::Leader { followers, .. } = &self.role else { return };
@@ -132,7 +133,8 @@ impl Manager {
         self.replicate(context);
     }
 
-    /// A snapshot of the leader. One that comes late may say less than the log here, whose tail was acknowledged and must stay.
+    /// Installs the leader's snapshot. A delayed snapshot may be older than the local log, whose
+    /// acknowledged tail must be kept.
     pub(super) fn install(&mut self, leader: usize, (index, term): (u64, u64), snapshot: &[u8], context: &mut Context) {
         if index > self.commit && self.disk.log.term_at(index) == Some(term) {
             self.verified = self.verified.max(index);
@@ -155,11 +157,11 @@ impl Manager {
                 self.nodes = state.view().node_count();
                 (self.state, self.applied, self.commit, self.verified) = (state, index, index, index);
             }
-            Err(error) => context.watch.fail("I1", format!("a snapshot cannot be read: {error}")),
+            Err(error) => context.watch.fail("durability", format!("failed to decode a snapshot: {error}")),
         }
     }
 
-    /// Whether a majority was heard lately.
+    /// Returns whether a majority has responded recently.
     pub(crate) fn hears_majority(&self, now: u64) -> bool {
         let Role::Leader { followers, .. } = &self.role else { return false };
         let lately = |follower: &&Follower| now - follower.heard <= 1_000;

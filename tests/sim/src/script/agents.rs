@@ -1,21 +1,22 @@
-//! Agents that obey at once: every ready node moves each of its tasks one step. What becomes of a task is in the name of its image.
+//! Ideal agents for scripts. In each turn, every ready node advances each of its tasks by one
+//! state. A task's image name determines its result.
 
 use cluster_state::View;
 use cluster_types::{Change, ContainerStatus, DesiredState, NodeState, Task, TaskState, TaskStep, Timestamp};
 
-/// Images of this name fail as they run, as `broken:1`.
+/// Images with this prefix, such as `broken:1`, fail after they start.
 const BROKEN: &str = "broken:";
-/// No registry has images of this name.
+/// Images with this prefix are not in any registry.
 const MISSING: &str = "missing:";
 
-/// What all agents report now.
+/// Returns the reports of all agents for one turn.
 pub(super) fn reports(view: &View, now: Timestamp) -> Vec<Change> {
     let is_there = |task: &Task| task.node.and_then(|node| view.node(node)).is_some_and(|node| node.status.state == NodeState::Ready);
     let tasks = view.tasks().filter(|task| is_there(task));
     tasks.filter_map(|task| report(task, next(view, task)?, now)).collect()
 }
 
-/// A task is in a state, and its container has ended accordingly.
+/// Builds the report that a task is in `state`, with a matching exit code.
 pub(super) fn report(task: &Task, state: TaskState, now: Timestamp) -> Option<Change> {
     let (message, exit_code) = match state {
         TaskState::Complete => ("", Some(0)),

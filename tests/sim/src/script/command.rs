@@ -1,51 +1,56 @@
-//! The commands of a script: one line each, words and `key=value` options; quotes keep spaces together.
+//! The commands of a script. Each is one line of words and `key=value` options, and quotes protect
+//! spaces.
 
 use std::str::FromStr;
 use std::time::Duration;
 
 use cluster_types::{Availability, NodeState, Steer, ValueKind};
 
-/// `key` and `value`.
+/// Options as pairs of key and value.
 pub(super) type Options = Vec<(String, String)>;
 
 /// One command.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Command {
-    /// `nodes 3`, `nodes 3 zone=a,b,c`: that many nodes join; of each label, each gets the next value.
+    /// `nodes 3`, `nodes 3 zone=a,b,c`: adds nodes. The values of each label are assigned round
+    /// robin.
     Nodes(usize, Options),
-    /// `create web replicas=3 image=web:1`: a service; `options.rs` lists what may be said of it.
+    /// `create web replicas=3 image=web:1`: creates a service. See `options.rs` for the options.
     Create(String, Options),
-    /// `update web image=web:2`: the same words about a service that exists.
+    /// `update web image=web:2`: updates a service, with the same options.
     Update(String, Options),
-    /// `scale web 5`.
+    /// `scale web 5`: sets the number of replicas.
     Scale(String, u64),
-    /// `rollback web`: back to the spec before.
+    /// `rollback web`: restores the previous spec.
     Rollback(String),
-    /// `pause web`, `resume web`, `promote web`: of its update.
+    /// `pause web`, `resume web`, `promote web`: controls the service's update.
     Steer(String, Steer),
-    /// `drain n1`, `activate n1`.
+    /// `drain n1`, `activate n1`: sets a node's availability.
     Availability(String, Availability),
-    /// `lose n1` (it is down), `return n1`.
+    /// `lose n1`, `return n1`: marks a node down or ready.
     Node(String, NodeState),
-    /// `fail web.2`: the container that runs in this slot ends with exit code 1.
+    /// `fail web.2`: makes the container in this slot exit with code 1.
     Fail(String, u64),
-    /// `secret password TEXT`, `config site TEXT`: makes one, or writes another version for all services that use it.
+    /// `secret password TEXT`, `config site TEXT`: creates a secret or config, or adds a version
+    /// and updates the services that use it.
     Value(ValueKind, String, String),
-    /// `deploy shop db=db:1 web=web:1`: a stack of services with their images; others of it go.
+    /// `deploy shop db=db:1 web=web:1`: deploys a stack with these services and images, and removes
+    /// its other services.
     Deploy(String, Options),
-    /// `plan shop web=web:2`: what a deploy would change.
+    /// `plan shop web=web:2`: shows what a deployment would change.
     Plan(String, Options),
-    /// `apply`: deploys what was planned last.
+    /// `apply`: deploys the last plan.
     Apply,
-    /// `rebalance`: what `cluster rebalance` does.
+    /// `rebalance`: does the same as `cluster rebalance`.
     Rebalance,
-    /// `tick`, `tick 3`: the managers decide, then each agent does one step; each takes a second.
+    /// `tick`, `tick 3`: runs turns of one second. In each, the managers plan and then each agent
+    /// takes one step.
     Tick(u64),
-    /// `settle`: until nothing moves and no timer of the next hour runs.
+    /// `settle`: runs until nothing changes and no timer is due within an hour.
     Settle,
-    /// `wait 30s`: so much time.
+    /// `wait 30s`: runs for the given time.
     Wait(Duration),
-    /// `ps web`: the tasks that it has.
+    /// `ps web`: lists a service's tasks.
     Tasks(String),
 }
 
@@ -71,7 +76,7 @@ impl FromStr for Command {
             ["lose", node] => Self::Node((*node).into(), NodeState::Down),
             ["return", node] => Self::Node((*node).into(), NodeState::Ready),
             ["fail", task] => {
-                let (service, slot) = task.split_once('.').ok_or_else(|| format!("`{task}` is no task such as `web.2`"))?;
+                let (service, slot) = task.split_once('.').ok_or_else(|| format!("`{task}` is not a task name such as `web.2`"))?;
                 Self::Fail(service.into(), number(slot)?)
             }
             ["secret", name, text] => Self::Value(ValueKind::Secret, (*name).into(), (*text).into()),
@@ -85,7 +90,7 @@ impl FromStr for Command {
             ["settle"] => Self::Settle,
             ["wait", time] => Self::Wait(duration(time)?),
             ["ps", name] => Self::Tasks((*name).into()),
-            _ => return Err(format!("`{line}` is no command")),
+            _ => return Err(format!("unknown command `{line}`")),
         })
     }
 }
@@ -103,12 +108,12 @@ fn words(line: &str) -> Vec<String> {
     words
 }
 
-/// A whole number.
+/// Parses a whole number.
 pub(super) fn number(text: &str) -> Result<u64, String> {
-    text.parse().map_err(|_| format!("`{text}` is no number"))
+    text.parse().map_err(|_| format!("`{text}` is not a number"))
 }
 
-/// A time such as `500ms`, `5s`, `2m` or `1h`.
+/// Parses a duration such as `500ms`, `5s`, `2m` or `1h`.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     let unit = text.trim_start_matches(|letter: char| letter.is_ascii_digit());
     let count = number(text.strip_suffix(unit).unwrap_or(text))?;
@@ -117,6 +122,6 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
         "s" => Ok(Duration::from_secs(count)),
         "m" => Ok(Duration::from_secs(60 * count)),
         "h" => Ok(Duration::from_secs(3600 * count)),
-        _ => Err(format!("`{text}` is no time such as `30s`")),
+        _ => Err(format!("`{text}` is not a duration such as `30s`")),
     }
 }

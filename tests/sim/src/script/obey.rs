@@ -1,4 +1,4 @@
-//! What each command asks of the cluster, and what is told of it.
+//! Executes script commands and formats their outcomes.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::{agents, options, picture, stack};
 use crate::client::ValueDeed;
 use crate::leader::{resolved, value_changes};
 
-/// Does what a command says. That the cluster refuses it is an outcome, not an error.
+/// Executes a command. A rejection by the cluster is an outcome, not an error.
 pub(super) fn obey(stage: &mut Stage, command: Command) -> Result<Vec<String>, String> {
     match command {
         Command::Tick(turns) => stage.tick(turns).map(or_nothing),
@@ -40,7 +40,7 @@ fn refused(reason: String) -> Result<Vec<String>, String> {
     Ok(vec![format!("refused: {reason}")])
 }
 
-/// A first version, or another one for all services that use it.
+/// Creates a secret or config, or adds a version and updates the services that use it.
 fn write(stage: &mut Stage, value: (ValueKind, &str), text: String) -> Result<(), String> {
     let is_new = stage.view().named_by_name(value.0.into(), value.1).is_none();
     let deeds = if is_new { vec![ValueDeed::Create(text)] } else { vec![ValueDeed::Write(text, true), ValueDeed::Renew] };
@@ -50,12 +50,12 @@ fn write(stage: &mut Stage, value: (ValueKind, &str), text: String) -> Result<()
     })
 }
 
-/// That nothing happened is worth a word.
+/// Replaces an empty outcome with a placeholder line.
 fn or_nothing(story: Vec<String>) -> Vec<String> {
     if story.is_empty() { vec!["(nothing moves)".to_owned()] } else { story }
 }
 
-/// What the control service would propose.
+/// Returns the change that the control API would propose.
 fn change(stage: &Stage, command: Command) -> Result<Change, String> {
     match command {
         Command::Create(name, said) => {
@@ -86,11 +86,11 @@ fn change(stage: &Stage, command: Command) -> Result<Change, String> {
             Ok(Change::Node(stage.node(&name)?.id, NodeStep::Status(status)))
         }
         Command::Fail(name, slot) => fail(stage, &name, slot),
-        told => Err(format!("{told:?} changes no one thing")),
+        told => Err(format!("{told:?} does not correspond to a single change")),
     }
 }
 
-/// Whether the spec makes sense.
+/// Validates the service spec in a change.
 fn judge(change: &Change) -> Result<(), String> {
     let (Change::Create(Object::Service(service)) | Change::Update { object: Object::Service(service), .. }) = change else {
         return Ok(());
@@ -106,7 +106,7 @@ fn respec(service: &Service, change: impl FnOnce(&mut ServiceSpec) -> Result<(),
 }
 
 fn scale(spec: &mut ServiceSpec, count: u64) -> Result<(), String> {
-    let ServiceMode::Replicated { replicas } = &mut spec.mode else { return Err("only replicated services are scaled".to_owned()) };
+    let ServiceMode::Replicated { replicas } = &mut spec.mode else { return Err("only replicated services can be scaled".to_owned()) };
     *replicas = count;
     Ok(())
 }
@@ -121,7 +121,7 @@ fn fail(stage: &Stage, name: &str, slot: u64) -> Result<Change, String> {
     let (view, service) = (stage.view(), stage.service(name)?);
     let task = view.tasks_of_slot(service.id, slot).find(|task| task.is_wanted() && task.status.state == TaskState::Running);
     let report = task.and_then(|task| agents::report(task, TaskState::Failed, stage.now));
-    report.ok_or_else(|| format!("no task {name}.{slot} runs"))
+    report.ok_or_else(|| format!("task {name}.{slot} is not running"))
 }
 
 fn even_out(stage: &mut Stage) -> Result<Vec<String>, String> {

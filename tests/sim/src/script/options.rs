@@ -1,4 +1,5 @@
-//! What may be said of a service when it is created or updated: the names of the command line's flags.
+//! The options for creating and updating a service in a script. They are named after the CLI's
+//! flags.
 
 use std::time::Duration;
 
@@ -9,7 +10,8 @@ use cluster_types::{
 
 use super::command::{Options, duration, number};
 
-/// A service of which nothing has been said. Its containers use their hosts' network: addresses are no part of these stories.
+/// Returns the default spec. Its containers use the host network, because scripts do not cover
+/// addresses.
 pub(super) fn blank(name: &str) -> ServiceSpec {
     let mut spec = ServiceSpec { name: name.to_owned(), ..ServiceSpec::default() };
     spec.task.container.image = format!("{name}:1");
@@ -17,7 +19,7 @@ pub(super) fn blank(name: &str) -> ServiceSpec {
     spec
 }
 
-/// Takes in all that is said.
+/// Applies all options to `spec`.
 pub(super) fn say(spec: &mut ServiceSpec, options: &Options) -> Result<(), String> {
     options.iter().try_for_each(|(key, value)| set(spec, key, value))
 }
@@ -50,7 +52,7 @@ fn set(spec: &mut ServiceSpec, key: &str, value: &str) -> Result<(), String> {
         ("monitor", _) => spec.update.monitor = duration(value)?,
         ("progress-deadline", _) => spec.update.progress_deadline = duration(value)?,
         ("canary", _) => spec.update.canary = number(value)?,
-        (_, mode) => return Err(format!("`{key}` is nothing that can be said of a {} service", mode.word())),
+        (_, mode) => return Err(format!("`{key}` is not an option of a {} service", mode.word())),
     }
     Ok(())
 }
@@ -62,7 +64,7 @@ fn mode_of(value: &str) -> Result<ServiceMode, String> {
         ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 },
         ServiceMode::GlobalJob,
     ];
-    modes.into_iter().find(|mode| mode.word() == value).ok_or_else(|| format!("`{value}` is no mode"))
+    modes.into_iter().find(|mode| mode.word() == value).ok_or_else(|| format!("unknown mode `{value}`"))
 }
 
 fn volume(name: &str) -> Mount {
@@ -70,14 +72,14 @@ fn volume(name: &str) -> Mount {
     Mount { kind, target: "/data".to_owned(), read_only: false }
 }
 
-/// As `db:healthy`.
+/// Parses a dependency such as `db:healthy`.
 fn dependency(value: &str) -> Result<Dependency, String> {
     let (service, condition) = value.split_once(':').unwrap_or((value, "started"));
     let condition = match condition {
         "started" => Condition::Started,
         "healthy" => Condition::Healthy,
         "completed" => Condition::Completed,
-        _ => return Err(format!("`{value}`: started, healthy or completed")),
+        _ => return Err(format!("`{value}`: expected started, healthy or completed")),
     };
     Ok(Dependency { service: service.to_owned(), condition })
 }
@@ -87,7 +89,7 @@ fn restart(value: &str) -> Result<RestartCondition, String> {
         "any" => Ok(RestartCondition::Any),
         "on-failure" => Ok(RestartCondition::OnFailure),
         "none" => Ok(RestartCondition::None),
-        _ => Err(format!("`{value}`: any, on-failure or none")),
+        _ => Err(format!("`{value}`: expected any, on-failure or none")),
     }
 }
 
@@ -104,7 +106,7 @@ fn order(value: &str) -> Result<UpdateOrder, String> {
     match value {
         "stop-first" => Ok(UpdateOrder::StopFirst),
         "start-first" => Ok(UpdateOrder::StartFirst),
-        _ => Err(format!("`{value}`: stop-first or start-first")),
+        _ => Err(format!("`{value}`: expected stop-first or start-first")),
     }
 }
 
@@ -113,12 +115,12 @@ fn failure_action(value: &str) -> Result<FailureAction, String> {
         "pause" => Ok(FailureAction::Pause),
         "continue" => Ok(FailureAction::Continue),
         "rollback" => Ok(FailureAction::Rollback),
-        _ => Err(format!("`{value}`: pause, continue or rollback")),
+        _ => Err(format!("`{value}`: expected pause, continue or rollback")),
     }
 }
 
-/// In hundredths, as `25%`.
+/// Parses a percentage such as `25%`.
 fn ratio(value: &str) -> Result<Ratio, String> {
     let hundredths = value.strip_suffix('%').and_then(|value| value.parse::<u32>().ok()).filter(|share| *share <= 100);
-    hundredths.map(|share| Ratio(10 * share)).ok_or_else(|| format!("`{value}` is no share such as `25%`"))
+    hundredths.map(|share| Ratio(10 * share)).ok_or_else(|| format!("`{value}` is not a percentage such as `25%`"))
 }

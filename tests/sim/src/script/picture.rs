@@ -1,4 +1,5 @@
-//! What a reader sees of a state: one short text for each thing, without ids; and how one picture differs from the one before.
+//! A readable summary of the state, with one line per object and no ids, and the difference between
+//! two summaries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,23 +10,23 @@ use cluster_types::{
     Availability, Content, DesiredState, Named, NamedKind, Node, NodeState, ObjectKey, Service, ServiceId, Task, TaskState, Timestamp,
 };
 
-/// A line about each thing that there is.
+/// One line of text for each object.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Picture(BTreeMap<(Subject, ObjectKey), String>);
 
-/// In this order they are told.
+/// The subject of a line, in output order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
     Node,
     Volume,
-    /// By service and slot, the older first.
+    /// Tasks are sorted by service and slot, oldest first.
     Task(ServiceId, u64, Timestamp),
     Job,
     Update,
 }
 
 impl Picture {
-    /// Of all that there is.
+    /// Summarizes the whole state.
     pub(super) fn of(view: &View) -> Self {
         let nodes = view.nodes().map(|node| ((Subject::Node, ObjectKey::Node(node.id)), describe_node(view, node)));
         let volumes = view.named_of(NamedKind::Volume, "");
@@ -38,13 +39,13 @@ impl Picture {
         Self(nodes.chain(volumes).chain(tasks).chain(jobs).chain(updates).collect())
     }
 
-    /// What is new or other than in the picture before. Tasks that have ended are forgotten without a word.
+    /// Returns the lines that are new or changed since `before`. Removed objects are not reported.
     pub(super) fn since<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = &'a String> {
         self.0.iter().filter(|(key, text)| before.0.get(key) != Some(text)).map(|(_, text)| text)
     }
 }
 
-/// The tasks of a service that have not ended, as the picture has them.
+/// Returns the lines for a service's tasks that have not terminated.
 pub(super) fn tasks(view: &View, service: &Service) -> Vec<String> {
     let mut tasks: Vec<&Arc<Task>> = view.tasks_of_service(service.id).collect();
     tasks.retain(|task| !task.status.state.is_terminal());
@@ -84,7 +85,7 @@ fn describe_volume(view: &View, named: &Named) -> Option<String> {
     Some(format!("volume {}: on {}", named.name, node.description.hostname))
 }
 
-/// What a task runs, with the versions of its secrets and configs.
+/// Describes a task's image, and the versions of its secrets and configs.
 fn describe_container(view: &View, task: &Task) -> String {
     let Some(spec) = view.spec_of(task) else { return "?".to_owned() };
     let container = &spec.task.container;
@@ -105,7 +106,7 @@ fn describe_task(view: &View, task: &Arc<Task>) -> String {
     format!("{name} on {}: {} {image}", node.description.hostname, word(task, is_down))
 }
 
-/// What a task does, in the word that matters to who waits for it.
+/// Returns the status of a task in the terms that matter to a user who is waiting for it.
 fn word(task: &Task, is_down: bool) -> &'static str {
     match (task.status.state, task.desired) {
         (TaskState::Shutdown, _) => "stopped",

@@ -1,4 +1,5 @@
-//! Stacks in a script: planned or deployed as the managers do, all services in one entry.
+//! Stack commands for scripts. As on a real manager, all services of a deployment change in one
+//! entry.
 
 use cluster_decide::stack::{self, Deed, Plan, ServiceWish, Wish};
 use cluster_types::{Author, EntryMode, STACK_LABEL, Version};
@@ -7,13 +8,13 @@ use super::command::Options;
 use super::options;
 use super::stage::Stage;
 
-/// A stack as somebody has planned it, and on which state.
+/// A planned stack, and the index of the state that the plan was based on.
 pub(super) struct Planned {
     wish: Wish,
     seen: Version,
 }
 
-/// A stack of services, each with its image.
+/// Builds a stack from service names and their images.
 fn wish(name: &str, images: &Options) -> Wish {
     let service = |(service, image): &(String, String)| {
         let mut spec = options::blank(&format!("{name}-{service}"));
@@ -30,7 +31,7 @@ fn decide(stage: &Stage, wish: &Wish) -> Result<Plan, String> {
     plan.map_err(|problems| problems.first().map_or_else(String::new, ToString::to_string))
 }
 
-/// Remembers a stack, and tells what would change.
+/// Saves a plan for `apply`, and returns its steps.
 pub(super) fn plan(stage: &mut Stage, name: &str, images: &Options) -> Result<Vec<String>, String> {
     let (wish, seen) = (wish(name, images), stage.view().index());
     let plan = decide(stage, &wish)?;
@@ -47,7 +48,7 @@ pub(super) fn deploy(stage: &mut Stage, name: &str, images: &Options) -> Result<
     carry_out(stage, &wish(name, images))
 }
 
-/// Deploys what was planned last, unless somebody else was faster.
+/// Deploys the last plan, unless the stack has changed since it was made.
 pub(super) fn apply(stage: &mut Stage) -> Result<(), String> {
     let Planned { wish, seen } = stage.planned.take().ok_or("nothing is planned")?;
     match stack::changed_since(&stage.view(), &wish.name, seen).as_slice() {

@@ -1,4 +1,5 @@
-//! The cluster of a script. Managers and agents take turns, a second each time; what is new is told.
+//! The cluster on which a script runs. Managers and agents alternate in turns of one second, and
+//! each change is reported.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,30 +17,31 @@ use super::command::Options;
 use super::picture::Picture;
 use super::stack::Planned;
 
-/// A midnight, so that schedules are easy to follow.
+/// The start time. It is a midnight, so that schedules are easy to follow.
 const START: Timestamp = Timestamp(1_767_225_600_000);
-/// How long a turn takes.
+/// The duration of one turn.
 const TURN: Duration = Duration::from_secs(1);
-/// Timers further away are none to a script: a node's heartbeat, and that the tasks of a lost node are orphaned after a day.
+/// Timers further away than this are ignored, such as node heartbeats and the orphaning of a lost
+/// node's tasks after a day.
 const HORIZON: Duration = Duration::from_secs(60 * 60);
-/// More turns than it takes to settle.
+/// The number of turns after which `settle` gives up.
 const TURNS: u64 = 2_000;
 
-/// See the module.
+/// The state and clock of a scripted cluster.
 pub(super) struct Stage {
     state: State,
     pub(super) now: Timestamp,
     dirty: Dirty,
-    /// When the last pass wants another one.
+    /// The time at which the last pass asked to run again.
     wake_at: Option<Timestamp>,
-    /// What the reader knows.
+    /// The summary that was last reported.
     told: Picture,
     /// The stack that was planned last.
     pub(super) planned: Option<Planned>,
 }
 
 impl Stage {
-    /// A cluster without nodes.
+    /// Creates a cluster without nodes.
     pub(super) fn new() -> Self {
         Self { state: State::new(), now: START, dirty: Dirty::all(), wake_at: None, told: Picture::default(), planned: None }
     }
@@ -56,7 +58,7 @@ impl Stage {
         self.view().nodes_by_hostname(name).next().cloned().ok_or_else(|| format!("there is no node `{name}`"))
     }
 
-    /// One entry with all changes, or none of them and the reason.
+    /// Applies the changes as one entry. Returns the reason if a change is rejected.
     pub(super) fn propose(&mut self, changes: Vec<Change>, mode: EntryMode) -> Result<(), String> {
         if changes.is_empty() {
             return Ok(());
@@ -71,7 +73,7 @@ impl Stage {
         })
     }
 
-    /// What the reader does not know yet.
+    /// Returns the summary lines that have changed since the last call.
     pub(super) fn news(&mut self) -> Vec<String> {
         let picture = Picture::of(&self.view());
         let news = picture.since(&self.told).cloned().collect();
@@ -79,7 +81,7 @@ impl Stage {
         news
     }
 
-    /// Nodes with 4 CPUs and 8 GiB join.
+    /// Adds nodes with 4 CPUs and 8 GiB of memory each.
     pub(super) fn join(&mut self, count: usize, labels: &Options) -> Result<(), String> {
         let first = self.view().node_count() + 1;
         let nodes = (0..count).map(|place| {
@@ -93,7 +95,7 @@ impl Stage {
         Ok(())
     }
 
-    /// So many turns.
+    /// Runs the given number of turns.
     pub(super) fn tick(&mut self, turns: u64) -> Result<Vec<String>, String> {
         let (began, mut story) = (self.now, Vec::new());
         for _ in 0..turns {
@@ -103,7 +105,7 @@ impl Stage {
         Ok(story)
     }
 
-    /// Turns and jumps to the next timer, until nothing moves.
+    /// Runs turns, skipping ahead to the next timer when idle, until nothing changes.
     pub(super) fn settle(&mut self) -> Result<Vec<String>, String> {
         let (began, mut story) = (self.now, Vec::new());
         for _ in 0..TURNS {
@@ -114,10 +116,10 @@ impl Stage {
                 None => return Ok(story),
             }
         }
-        Err("it does not settle: `wait` for a time".to_owned())
+        Err("the cluster does not settle: use `wait` with a duration instead".to_owned())
     }
 
-    /// So much time.
+    /// Runs for the given time.
     pub(super) fn wait(&mut self, time: Duration) -> Result<Vec<String>, String> {
         let (began, end, mut story) = (self.now, self.now.plus(time), Vec::new());
         while self.now < end {
@@ -132,7 +134,7 @@ impl Stage {
         self.wake_at.filter(|at| at.since(self.now) < HORIZON)
     }
 
-    /// A pass, and one step of each agent. Whether nothing moved.
+    /// Runs one planning pass and one step of each agent. Returns whether nothing changed.
     fn turn(&mut self, began: Timestamp, story: &mut Vec<String>) -> Result<bool, String> {
         let view = self.view();
         let sessions = view.nodes().filter(|node| node.status.state == NodeState::Ready).map(|node| (node.id, self.now)).collect();
@@ -150,7 +152,7 @@ impl Stage {
     }
 }
 
-/// Such as `7s` or `10m07s`.
+/// Formats an elapsed time such as `7s` or `10m07s`.
 fn clock(time: Duration) -> String {
     match (time.as_secs() / 60, time.as_secs() % 60) {
         (0, seconds) => format!("{seconds}s"),
@@ -158,7 +160,7 @@ fn clock(time: Duration) -> String {
     }
 }
 
-/// A ready worker.
+/// Creates a ready worker.
 fn node(number: usize, spec: NodeSpec, now: Timestamp) -> Node {
     Node {
         meta: Meta::default(),

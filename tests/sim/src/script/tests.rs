@@ -1,4 +1,4 @@
-//! The text around the commands.
+//! Tests for the script format.
 
 use super::play;
 

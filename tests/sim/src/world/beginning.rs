@@ -1,4 +1,4 @@
-//! How a world begins: how many machines, what they are, and the first state.
+//! Creates a world: its machines and the initial state.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -28,7 +28,7 @@ use crate::queue::Queue;
 const CLIENTS: usize = 3;
 
 impl World {
-    /// The world of a seed.
+    /// Creates the world for a seed.
     pub(crate) fn new(seed: u64, config: Config) -> Self {
         let mut chance = Chance::new(seed, 0);
         let managers = if chance.percent(70) { 3 } else { 5 };
@@ -43,7 +43,7 @@ impl World {
         world
     }
 
-    /// One in which nothing happens by itself.
+    /// Creates a world without clients or faults.
     pub(crate) fn of(seed: u64, config: Config, (managers, hosts): (usize, usize), mut chance: Chance) -> Self {
         let mut trace = Trace::new(config.aloud);
         trace.say(Duration::ZERO, &format!("seed {seed}: {managers} managers, {hosts} hosts"));
@@ -72,7 +72,7 @@ impl World {
     }
 }
 
-/// What a host says of itself; `joined` counts its lives as a node.
+/// Returns a host's node description. `joined` distinguishes its identities when it rejoins.
 pub(crate) fn description(host: usize, joined: u64) -> NodeDescription {
     let number = u32::try_from(host).unwrap_or_default() + 1;
     NodeDescription {

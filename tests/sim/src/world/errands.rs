@@ -1,10 +1,10 @@
-//! What is said in errands, to the processes that hold them.
+//! Delivers relay messages to the processes that hold the connections.
 
 use super::World;
 use crate::errand::{Errand, Word};
 
 impl World {
-    /// One side hears the other, if the way is not cut.
+    /// Delivers a message, unless the link is cut.
     pub(super) fn errand_step(&mut self, (errand, to_node): (Errand, bool), word: Word, since: u64) {
         if !self.context.hears_errand(errand, to_node, &word, since) {
             return;
@@ -18,7 +18,7 @@ impl World {
         }
     }
 
-    /// Both sides have heard nothing for too long.
+    /// Closes a connection that has timed out at both ends.
     pub(super) fn break_errand(&mut self, errand: Errand) {
         let Some(ends) = self.context.errands.ends(errand) else { return };
         let (host, manager) = (ends.host, ends.manager);

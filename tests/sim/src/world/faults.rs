@@ -1,4 +1,4 @@
-//! What goes wrong, when, and for how long.
+//! Fault injection: which faults occur, when, and for how long.
 
 use super::World;
 use crate::event::Event;
@@ -8,7 +8,7 @@ use crate::fault::{Class, Ending, Storm};
 const HOUR: u64 = 3_600_000;
 
 impl World {
-    /// The next fault, and when the one after it comes.
+    /// Injects a random fault and schedules the next.
     pub(super) fn fault(&mut self) {
         if self.context.weather.is_fair {
             return;
@@ -64,7 +64,7 @@ impl World {
         self.lasts(8_000, Ending::Clear(storm));
     }
 
-    /// One machine no longer hears another, or any.
+    /// Drops the messages from one machine to another, or to all others.
     fn cut(&mut self) {
         let hosts = self.hosts.len();
         let (from, to) = (self.context.chance.index(hosts), self.context.chance.index(self.managers.len()));
@@ -75,7 +75,7 @@ impl World {
         self.cut_ways(Class::OneWayCut, ways, 12_000);
     }
 
-    /// A set of machines hears nobody else, and is not heard.
+    /// Isolates a random set of machines from the rest, in both directions.
     fn partition(&mut self) {
         let hosts = self.hosts.len();
         let share = self.context.chance.within(10..=50);
@@ -111,7 +111,8 @@ impl World {
         }
     }
 
-    /// One manager's disk is slow; or all stand still, since they share what is below them: then a proposal may take longer than is waited for.
+    /// Slows one manager's disk, or stalls all of them as shared storage would. A stall can make a
+    /// proposal time out.
     fn slow_disk(&mut self, manager: usize) {
         if self.context.chance.percent(40) {
             return self.stall_disks();
@@ -148,7 +149,7 @@ impl World {
         }
     }
 
-    /// Some of a host's containers end.
+    /// Crashes some of a host's containers.
     fn crash_containers(&mut self, host: usize) {
         let running: Vec<_> = self.hosts[host].runtime.running().map(|(task, _)| task).collect();
         for task in running {
@@ -159,7 +160,7 @@ impl World {
         }
     }
 
-    /// Some of a host's containers fail their checks: for a while, or until they end.
+    /// Makes some of a host's containers fail their checks, temporarily or until they exit.
     fn sicken_containers(&mut self, host: usize) {
         for task in self.hosts[host].runtime.checked() {
             if self.context.chance.percent(60) {
@@ -177,7 +178,7 @@ impl World {
         self.lasts(10_000, Ending::Registry(host));
     }
 
-    /// A fault ends.
+    /// Ends a fault.
     pub(super) fn end_fault(&mut self, ending: Ending) {
         if self.context.weather.is_fair {
             return;
@@ -191,7 +192,7 @@ impl World {
         }
     }
 
-    /// All faults end, and no others come.
+    /// Ends all faults and stops injecting new ones.
     pub(super) fn clear_up(&mut self) {
         self.context.say("the faults end");
         self.context.weather.is_fair = true;

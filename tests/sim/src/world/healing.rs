@@ -1,4 +1,5 @@
-//! After the faults: everything must become what was asked for, within a bound.
+//! The phase after fault injection, in which the cluster must reach its desired state within a time
+//! limit.
 
 use std::net::Ipv4Addr;
 
@@ -7,11 +8,11 @@ use cluster_types::{ViewItem, ViewItems};
 use super::{HEALS_WITHIN, World};
 use crate::invariants::healed;
 
-/// Between two looks.
+/// The interval between convergence checks.
 const LOOK: u64 = 2_000;
 
 impl World {
-    /// Lives on without faults until all is well.
+    /// Runs without faults until the cluster has converged.
     pub(super) fn heal(&mut self) {
         self.clear_up();
         let begun = self.context.now;
@@ -35,10 +36,10 @@ impl World {
                 Err(text) => wrong = text,
             }
         }
-        self.context.watch.fail("I16", format!("{} s after the last fault: {wrong}", HEALS_WITHIN / 1_000));
+        self.context.watch.fail("convergence", format!("{} s after the last fault: {wrong}", HEALS_WITHIN / 1_000));
     }
 
-    /// A host whose wish to join got lost has it again.
+    /// Schedules another join for a host whose join request was lost.
     fn join_the_lost(&mut self) {
         if self.rejoins.is_empty()
             && !self.clients.iter().any(crate::client::Client::waits)
@@ -48,13 +49,13 @@ impl World {
         }
     }
 
-    /// Whether hosts are to join again.
+    /// Returns whether any host still has to rejoin.
     pub(crate) fn awaits_hosts(&self) -> bool {
         !self.rejoins.is_empty() || self.hosts.iter().any(|host| !host.is_member)
     }
 }
 
-/// Whether traffic goes to an address by a view.
+/// Returns whether a network view sends traffic to `address`.
 pub(crate) fn shows(view: &ViewItems, address: Ipv4Addr) -> bool {
     view.values().any(|item| match &**item {
         ViewItem::Service(service) => {

@@ -1,4 +1,4 @@
-//! Processes and machines that go and come back.
+//! Crashes and restarts of processes and machines.
 
 use super::World;
 use super::beginning::description;
@@ -7,7 +7,7 @@ use crate::event::Event;
 use crate::fault::Class;
 
 impl World {
-    /// Kills a manager; it starts again after so many milliseconds.
+    /// Kills a manager, and restarts it after `millis` milliseconds.
     pub(super) fn kill_manager(&mut self, manager: usize, millis: u64) {
         if !self.managers[manager].is_up {
             return;
@@ -25,7 +25,7 @@ impl World {
         self.context.after(millis, Event::ManagerStart { manager, life });
     }
 
-    /// Kills an agent; it starts again after so many milliseconds.
+    /// Kills an agent, and restarts it after `millis` milliseconds.
     pub(super) fn kill_agent(&mut self, host: usize, millis: u64) {
         if self.hosts[host].agent.is_none() {
             return;
@@ -37,7 +37,7 @@ impl World {
         self.context.after(millis, Event::AgentStart { host, life, boots: false });
     }
 
-    /// A machine loses its power, for so many milliseconds.
+    /// Cuts a machine's power for `millis` milliseconds.
     pub(super) fn lose_power(&mut self, host: usize, millis: u64, class: Class) {
         if !self.hosts[host].is_on {
             return;
@@ -63,7 +63,7 @@ impl World {
         }
     }
 
-    /// A host whose node was removed joins again, as another node with an empty disk.
+    /// Makes a removed host rejoin as a new node with an empty disk.
     pub(super) fn rejoin(&mut self) {
         let now = self.context.now;
         let Some(place) = self.rejoins.iter().position(|(at, host)| *at <= now && self.hosts[*host].is_on) else { return };

@@ -1,4 +1,4 @@
-//! Whose doing it is that a task stops.
+//! Tests for attributing a stopped task to an update.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ fn task(state: &State, id: u128, slot: u64) -> Change {
     Change::Create(Object::Task(Arc::new(Task::new(TaskId::from_bits(id), WEB, version, slot))))
 }
 
-/// Two replicas of an old spec run on a node.
+/// Returns a state in which two replicas of an old spec run on one node.
 fn outdated() -> State {
     let mut state = State::new();
     let node = Node {
@@ -54,7 +54,8 @@ fn outdated() -> State {
     state
 }
 
-/// A plan replaces both at once, which an update may not do. The node was lost, and came back before the plan was applied.
+/// A plan replaces both replicas at once, which an update may not do. The node was down, and came
+/// back before the plan was applied.
 #[test]
 fn what_was_lost_for_the_plan_is_not_stopped_by_an_update() {
     let mut state = outdated();
@@ -67,5 +68,5 @@ fn what_was_lost_for_the_plan_is_not_stopped_by_an_update() {
     let applied = apply(&mut state, plan);
     let judged = |seen| Updates::default().follow(&applied, &state.view(), seen);
     assert_eq!(judged(lost), Ok(()));
-    assert!(judged(back).unwrap_err().contains("at 2 places at once: 1 are allowed"));
+    assert!(judged(back).unwrap_err().contains("has 2 slots in progress, but the limit is 1"));
 }

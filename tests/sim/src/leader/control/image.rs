@@ -1,4 +1,4 @@
-//! Images. As `control/images.rs` of the manager.
+//! Models the manager's image API.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use super::author;
 use crate::client::ImageDeed;
 
 const REPOSITORY: &str = "app";
-/// A prune leaves what is new alone, and a simulation is short.
+/// Pruning skips recent manifests and a simulation is short, so pruning runs as if this much time
+/// had passed.
 const LATER: Duration = Duration::from_secs(2 * 60 * 60);
 
 pub(super) fn changes(view: &View, deed: &ImageDeed, now: Timestamp, key: RequestId) -> Result<Vec<Change>, String> {
@@ -37,7 +38,7 @@ fn publication(tag: &str, content: u64, blobs: Vec<Blob>) -> Publication {
     Publication { repository: REPOSITORY.to_owned(), tags: vec![tag.to_owned()], digest: digest(content), manifest }
 }
 
-/// What an image with this digest really needs.
+/// Returns the blobs that the image with this digest really references.
 pub(crate) fn needs(digest: &str) -> Vec<Blob> {
     vec![Blob { digest: digest.replace(":0", ":f"), size: digest.len() as u64 }]
 }

@@ -1,4 +1,5 @@
-//! Stacks: the product's own plan, in one entry, and one after the other. As `control/stack.rs` of the manager.
+//! Models the manager's stack API. Deployments use the real planner, run one at a time, and are
+//! applied in a single entry.
 
 use std::sync::Arc;
 
@@ -13,11 +14,12 @@ use crate::event::Event;
 use crate::leader::{Waits, answer};
 use crate::manager::Manager;
 
-/// After which a deploy is looked at again that waits for another one.
+/// The delay before retrying a deployment that is waiting for another one.
 const AGAIN: u64 = 20;
 
 impl Manager {
-    /// A deploy is planned when no other is under way, and all that was proposed before is applied.
+    /// Queues a deployment. It is planned once no other is in progress and all earlier proposals
+    /// have been applied.
     pub(super) fn queue_deploy(&mut self, origin: Origin, request: &Arc<Request>, context: &mut Context) {
         let Some(leader) = &self.leader else { return };
         let request = Arc::clone(request);
@@ -34,7 +36,7 @@ impl Manager {
         self.note_deploy(index);
     }
 
-    /// Its turn has come.
+    /// Plans and proposes a queued deployment.
     pub(in crate::leader) fn deploy(&mut self, origin: Origin, request: &Request, context: &mut Context) {
         let Wish::Deploy(wish) = &request.wish else { return };
         match changes(&self.state.view(), wish, request.key) {

@@ -1,4 +1,4 @@
-//! Secrets and configs. As `control/value.rs` of the manager.
+//! Models the manager's API for secrets and configs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use cluster_types::{
 use super::author;
 use crate::client::ValueDeed;
 
-/// A spec with the versions of what it names by name alone.
+/// Returns the spec with the ids and versions of its secrets and configs filled in.
 pub(crate) fn resolved(view: &View, spec: &ServiceSpec) -> Result<ServiceSpec, String> {
     let mut spec = spec.clone();
     for mount in &mut spec.task.container.values {
@@ -42,7 +42,7 @@ pub(crate) fn changes(view: &View, (kind, name): (ValueKind, &str), deed: &Value
     })
 }
 
-/// The services that have another version than the newest get that.
+/// Returns the changes that update every service to the latest version.
 fn renewals(view: &View, named: &Named) -> Vec<Change> {
     let (object, number) = (named.id, named.newest());
     let has_other = |spec: &ServiceSpec| spec.task.container.values.iter().any(|mount| mount.object == object && mount.number != number);

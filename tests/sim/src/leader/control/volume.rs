@@ -1,4 +1,5 @@
-//! Volumes go with their data: the nodes delete that first, then the state forgets where it was. As `control/volume.rs` of the manager.
+//! Models the manager's volume removal: the nodes delete the data first, and then the record is
+//! removed.
 
 use std::sync::Arc;
 
@@ -12,21 +13,21 @@ use crate::leader::errands::Caller;
 use crate::leader::moves::{Move, volume};
 use crate::manager::Manager;
 
-/// After which a removal is looked at again that waits for the beginning of a move.
+/// The delay before retrying a removal that is waiting for a move to start.
 const AGAIN: u64 = 20;
 
-/// A volume that is being removed.
+/// A volume removal in progress.
 pub(in crate::leader) struct Removal {
     key: RequestId,
     volume: NamedId,
     name: String,
     origin: Origin,
-    /// The nodes that have its data, or an old copy, and are not done with it.
+    /// The nodes that still have to delete the data or a stale copy.
     holders: Vec<NodeId>,
 }
 
 impl Manager {
-    /// A client wants a volume gone, with its data or without.
+    /// Starts removing a volume, with or without its data.
     pub(super) fn remove_volume(
         &mut self,
         origin: Origin,
@@ -67,7 +68,7 @@ impl Manager {
         self.delete_next(origin.client, context);
     }
 
-    /// Has the next node delete what it has of a volume. When none is left, the state forgets it.
+    /// Asks the next node to delete its copy. Once no node is left, removes the volume's record.
     fn delete_next(&mut self, client: usize, context: &mut Context) {
         let Some(removal) = self.leader.as_mut().and_then(|leader| leader.removals.get_mut(&client)) else { return };
         let (origin, volume) = (removal.origin, removal.volume);
@@ -83,7 +84,7 @@ impl Manager {
         }
     }
 
-    /// A node has deleted a volume for a client, or not.
+    /// Handles a node's response to a deletion.
     pub(in crate::leader) fn deleted(&mut self, client: usize, word: Word, context: &mut Context) {
         let Some(removal) = self.leader.as_ref().and_then(|leader| leader.removals.get(&client)) else { return };
         let origin = removal.origin;
