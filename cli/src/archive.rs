@@ -85,9 +85,8 @@ impl Archive {
         let (first, rest) = bytes.split_at(line);
         let head: Head = serde_json::from_slice(first).map_err(|_| unusable("not a backup file"))?;
         if head.format != FORMAT || head.version != VERSION {
-            return Err(
-                unusable(format!("unsupported format {} version {}", head.format, head.version)).fix("use the version of cluster that wrote it, or a newer one")
-            );
+            return Err(unusable(format!("unsupported format {} version {}", head.format, head.version))
+                .fix("use the version of cluster that wrote it, or a newer one"));
         }
         let mut state = rest.to_vec();
         if let Some(seal) = head.sealed {
@@ -140,7 +139,9 @@ impl Passphrase {
 /// Prompts for a line without echoing it.
 fn ask(question: &str) -> Result<String, Failure> {
     if !terminal::is_input() {
-        return Err(Failure::usage("a passphrase is required, but stdin is not a terminal").fix("pass it in a file: --passphrase-file FILE"));
+        return Err(
+            Failure::usage("a passphrase is required, but stdin is not a terminal").fix("pass it in a file: --passphrase-file FILE")
+        );
     }
     terminal::secret(question)
 }

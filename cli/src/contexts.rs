@@ -103,8 +103,10 @@ impl Contexts {
     pub(crate) fn remove(&self, name: &str, force: bool) -> Result<(), Failure> {
         let used = self.used()?.as_deref() == Some(name);
         if name == DEFAULT || (used && !force) {
-            let failure =
-                Failure::new(code::PRECONDITION, format!("the context `{name}` {}", if used { "is in use" } else { "is built in and cannot be removed" }));
+            let failure = Failure::new(
+                code::PRECONDITION,
+                format!("the context `{name}` {}", if used { "is in use" } else { "is built in and cannot be removed" }),
+            );
             return Err(if used {
                 failure.fix(format!("switch to another context first: cluster context use {DEFAULT}     or pass --force"))
             } else {
@@ -162,7 +164,8 @@ fn read(path: &Path) -> Result<Option<String>, Failure> {
     };
     let mode = file.metadata().map_err(failed(path))?.permissions().mode() & 0o777;
     if mode & 0o077 != 0 {
-        let failure = Failure::new(code::DENIED, format!("{} is accessible by other users (mode {mode:o})", path.display())).exit(Exit::Denied);
+        let failure =
+            Failure::new(code::DENIED, format!("{} is accessible by other users (mode {mode:o})", path.display())).exit(Exit::Denied);
         return Err(failure
             .cause("they could read an access token from it, or redirect your commands to another cluster")
             .fix(format!("chmod 600 {}", path.display())));

@@ -13,7 +13,8 @@ pub(crate) enum Here {
 
 use Here::{As, Missing};
 
-const CONTAINERS: Here = Missing("this command does not manage standalone containers: create a service with `cluster service create IMAGE`");
+const CONTAINERS: Here =
+    Missing("this command does not manage standalone containers: create a service with `cluster service create IMAGE`");
 const CONTEXTS: Here = Missing("contexts are files in ~/.config/cluster/contexts: copy the file and keep its mode 0600");
 const PLUGINS: Here = Missing("plugins are not supported");
 
@@ -82,10 +83,7 @@ const COMMANDS: &[(&str, Here)] = &[
     ("rmi", As("image rm")),
     ("info", As("status")),
     ("system info", As("status")),
-    (
-        "system prune",
-        Missing("`cluster image prune` removes unused images; unneeded containers are removed automatically"),
-    ),
+    ("system prune", Missing("`cluster image prune` removes unused images; unneeded containers are removed automatically")),
     ("system", Missing("`cluster status` shows the status of this host and its cluster")),
     ("version", As("--version")),
 ];

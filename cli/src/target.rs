@@ -84,8 +84,10 @@ fn credentials(directory: &Path) -> Result<Credentials, Failure> {
         Failure::new("E0107", format!("no credentials in {}", directory.display()))
             .exit(Exit::Denied)
             .cause(cause)
-            .fix("to connect to a manager's port, use an access token (CLUSTER_TOKEN, or a \
-             context with a token: cluster context create --help)")
+            .fix(
+                "to connect to a manager's port, use an access token (CLUSTER_TOKEN, or a \
+             context with a token: cluster context create --help)",
+            )
             .fix("or use a manager's certificate: pass its data directory with --identity DATA-DIR (or CLUSTER_IDENTITY)")
     };
     let stored = Keyring::open(directory).and_then(|keyring| IdentityStore::new(directory, &keyring).load());

@@ -35,7 +35,8 @@ impl Attach {
         let pb::Reached { tty, interactive, .. } = call.reached;
         let types = interactive && !self.no_stdin;
         if types && tty && !terminal::is_input() {
-            return Err(Failure::usage("the input device is not a TTY, but the container uses one").fix("add --no-stdin to attach to the output only"));
+            return Err(Failure::usage("the input device is not a TTY, but the container uses one")
+                .fix("add --no-stdin to attach to the output only"));
         }
         if tty {
             tokio::spawn(terminal::redraw(call.speaker()));

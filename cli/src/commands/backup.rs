@@ -63,7 +63,11 @@ impl Backup {
              image content. To restore it: cluster recover --from {file}"
         ));
         let secret = "the backup contains the CA private key; anyone who can read it can join as a manager";
-        print::words(&if sealed { format!("{secret}, if they also have the passphrase") } else { format!("warning: {secret}. Use --encrypt to protect it") });
+        print::words(&if sealed {
+            format!("{secret}, if they also have the passphrase")
+        } else {
+            format!("warning: {secret}. Use --encrypt to protect it")
+        });
         Ok(())
     }
 }

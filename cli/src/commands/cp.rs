@@ -88,11 +88,10 @@ impl Cp {
             (from @ (Place::Here(_) | Place::Stream), Place::There { reference, path }) => {
                 into(client, from, self.follow_link, &reference, path).await
             }
-            (Place::There { .. }, Place::There { .. }) => {
-                Err(Failure::usage("copying between containers is not supported")
-                    .fix("copy the files to this host first, then to the other container"))
-            }
-            _ => Err(Failure::usage("the source or the destination must be in a container").fix("write it as SERVICE:PATH, such as web:/etc/hosts")),
+            (Place::There { .. }, Place::There { .. }) => Err(Failure::usage("copying between containers is not supported")
+                .fix("copy the files to this host first, then to the other container")),
+            _ => Err(Failure::usage("the source or the destination must be in a container")
+                .fix("write it as SERVICE:PATH, such as web:/etc/hosts")),
         }
     }
 }

@@ -25,7 +25,9 @@ impl Leave {
             Err(failure) if self.force && failure.code.as_deref() == Some(code::LOCKED) => {
                 answer(client.lock()?.abandon(pb::AbandonRequest {})).await?;
                 started(client).await?;
-                print::words("The cluster was not notified. If it has other managers, run this on one of them: cluster node rm --force HOST");
+                print::words(
+                    "The cluster was not notified. If it has other managers, run this on one of them: cluster node rm --force HOST",
+                );
             }
             left => _ = left?,
         }

@@ -62,7 +62,11 @@ impl Login {
         let user = match self.username {
             Some(user) => user,
             None if asks => terminal::line("Username: ")?,
-            None => return Err(Failure::usage("no username was provided").fix(format!("cluster login -u USER --password-stdin {registry} <FILE"))),
+            None => {
+                return Err(
+                    Failure::usage("no username was provided").fix(format!("cluster login -u USER --password-stdin {registry} <FILE"))
+                );
+            }
         };
         Ok((user, if asks { terminal::secret("Password: ")? } else { terminal::piped()? }))
     }

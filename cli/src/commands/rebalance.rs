@@ -50,7 +50,9 @@ impl Rebalance {
         print::words(&match (moves.is_empty(), self.dry_run) {
             (true, _) => "ok  nothing to move: the tasks are spread evenly".to_owned(),
             (false, true) => format!("{tasks} would move. To apply: cluster rebalance {}", self.service).trim_end().to_owned(),
-            (false, false) => format!("ok  moving {tasks}, within each service's update limits. To check the progress: cluster service ps SERVICE"),
+            (false, false) => {
+                format!("ok  moving {tasks}, within each service's update limits. To check the progress: cluster service ps SERVICE")
+            }
         });
         Ok(())
     }

@@ -101,7 +101,9 @@ fn checklist(plan: &pb::RecoverResponse, now: Timestamp) -> String {
 
 fn agreed(client: &Client) -> Result<bool, Failure> {
     if !terminal::is_input() {
-        return Err(Failure::usage("cannot prompt for confirmation because standard input is not a terminal").fix("skip the prompt: cluster recover --yes").note("Nothing was changed."));
+        return Err(Failure::usage("cannot prompt for confirmation because standard input is not a terminal")
+            .fix("skip the prompt: cluster recover --yes")
+            .note("Nothing was changed."));
     }
     terminal::agrees(client, "Continue?")
 }

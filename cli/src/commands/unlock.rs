@@ -40,7 +40,8 @@ fn piped() -> Result<String, Failure> {
     let mut line = String::new();
     std::io::stdin().lock().read_line(&mut line)?;
     if line.trim().is_empty() {
-        return Err(Failure::usage("no unlock key on standard input").fix("run `cluster unlock <FILE`, or run `cluster unlock` on a terminal to be prompted"));
+        return Err(Failure::usage("no unlock key on standard input")
+            .fix("run `cluster unlock <FILE`, or run `cluster unlock` on a terminal to be prompted"));
     }
     Ok(line.trim().to_owned())
 }

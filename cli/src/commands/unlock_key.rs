@@ -28,8 +28,10 @@ impl UnlockKey {
         let request = pb::GetUnlockKeyRequest { rotate: self.rotate, request_id: request_id() };
         let found = answer(client.control().get_unlock_key(request)).await?;
         if self.rotate && !self.quiet {
-            print::words("The unlock key was rotated. Keep the old key until every manager has \
-             been online, because offline managers still need it.");
+            print::words(
+                "The unlock key was rotated. Keep the old key until every manager has \
+             been online, because offline managers still need it.",
+            );
         }
         if !self.quiet {
             print::words(advice());

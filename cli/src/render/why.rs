@@ -29,7 +29,12 @@ pub(crate) fn ejections(picture: &Picture) -> BTreeSet<String> {
     let of_node = |(node, _): &(pb::UsageResponse, _)| -> Vec<String> {
         let ejected = node.routes.iter().flat_map(|traffic| &traffic.ejected);
         ejected
-            .map(|replica| format!("on {}: the router has temporarily stopped sending requests to {replica} because they were failing", node.node_hostname))
+            .map(|replica| {
+                format!(
+                    "on {}: the router has temporarily stopped sending requests to {replica} because they were failing",
+                    node.node_hostname
+                )
+            })
             .collect()
     };
     picture.nodes.iter().flat_map(of_node).collect()

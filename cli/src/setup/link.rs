@@ -57,17 +57,21 @@ impl Link {
     async fn begin(&mut self, builds: &Builds) -> Result<(), Failure> {
         let machine = self.greeting().await?;
         let Some(build) = machine.platform.strip_prefix("Linux ").and_then(|architecture| builds.find(architecture)) else {
-            let what =
-                format!("{} runs {}, but the available binaries are for Linux on {}", self.to.host, machine.platform, builds.architectures());
+            let what = format!(
+                "{} runs {}, but the available binaries are for Linux on {}",
+                self.to.host,
+                machine.platform,
+                builds.architectures()
+            );
             return Err(Failure::new("E0210", what).fix("pass a binary, .deb or .tar.gz for that architecture: --binary FILE"));
         };
         if !machine.is_root {
             let failure =
                 Failure::new("E0410", format!("{} is not root and cannot use sudo without a password", self.to.host)).exit(Exit::Denied);
-            return Err(
-                failure.fix("use root@HOST, or enable passwordless sudo on the host: echo \"$USER \
-                 ALL=(ALL) NOPASSWD: ALL\" | sudo tee /etc/sudoers.d/$USER")
-            );
+            return Err(failure.fix(
+                "use root@HOST, or enable passwordless sudo on the host: echo \"$USER \
+                 ALL=(ALL) NOPASSWD: ALL\" | sudo tee /etc/sudoers.d/$USER",
+            ));
         }
         let sent: &[u8] = if machine.digest == build.digest { &[] } else { &build.program };
         let sending = async {
@@ -128,7 +132,8 @@ impl Link {
         let failure = Failure::new("E0101", format!("cannot set up {} over ssh", self.to.host)).exit(Exit::Unavailable);
         let failure = said.lines().fold(failure, |failure, line| failure.cause(line.trim()));
         if said.contains("GLIBC_") {
-            return failure.fix("the host's glibc is too old for this binary: build `cluster` on a system whose glibc is no newer than the host's");
+            return failure
+                .fix("the host's glibc is too old for this binary: build `cluster` on a system whose glibc is no newer than the host's");
         }
         failure.fix(format!("test the connection: {}", self.to.by_hand()))
     }

@@ -83,7 +83,9 @@ async fn leave(force: bool, tell: Tell<'_>) -> Result<(), Failure> {
     if status.node_id.is_empty() {
         return Ok(());
     }
-    let anyway = |failure: Failure, note: &str| failure.fix("or uninstall regardless of the effect on the cluster: cluster uninstall --force").note(note);
+    let anyway = |failure: Failure, note: &str| {
+        failure.fix("or uninstall regardless of the effect on the cluster: cluster uninstall --force").note(note)
+    };
     let mut note = "Nothing was changed on that host.";
     if status.role == i32::from(pb::Role::ManagerNode) && !force {
         demote(&client, status.node_id).await.map_err(|failure| anyway(failure, note))?;
@@ -120,7 +122,9 @@ async fn await_demotion(client: &Client) -> Result<(), Failure> {
     let begun = Instant::now();
     while answer(client.local()?.status(pb::StatusRequest {})).await?.role == i32::from(pb::Role::ManagerNode) {
         if begun.elapsed() > DEMOTION {
-            return Err(Failure::new("E0504", "timed out waiting for this host to be demoted").exit(Exit::Timeout).fix("check its status: cluster status"));
+            return Err(Failure::new("E0504", "timed out waiting for this host to be demoted")
+                .exit(Exit::Timeout)
+                .fix("check its status: cluster status"));
         }
         sleep(Duration::from_millis(100)).await;
     }

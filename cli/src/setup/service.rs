@@ -109,7 +109,8 @@ pub(super) async fn stop() -> Result<(), Failure> {
     let begun = Instant::now();
     while is_alive(pid) {
         if begun.elapsed() > TIMEOUT {
-            return Err(Failure::new("E0204", format!("timed out waiting for the daemon (PID {pid}) to stop")).fix(format!("kill it: kill -9 {pid}")));
+            return Err(Failure::new("E0204", format!("timed out waiting for the daemon (PID {pid}) to stop"))
+                .fix(format!("kill it: kill -9 {pid}")));
         }
         sleep(LOOK).await;
     }

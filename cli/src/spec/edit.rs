@@ -62,7 +62,8 @@ fn ports(flags: &UpdateFlags, spec: &mut ServiceSpec) -> Result<(), Failure> {
     let meant = spec.ports.iter().find(outside).map(|port| port.target);
     take(&mut spec.ports, "publish-rm", &flags.publish_rm, |gone, port| gone.means(port), |port| row::ports(&[*port])).map_err(
         |failure| {
-            let fix = |target| format!("this flag takes the target (container) port: cluster service update --publish-rm {target} {}", spec.name);
+            let fix =
+                |target| format!("this flag takes the target (container) port: cluster service update --publish-rm {target} {}", spec.name);
             meant.map(fix).into_iter().fold(failure, Failure::fix)
         },
     )?;

@@ -39,8 +39,5 @@ pub(super) fn nothing(flag: &str, missing: &impl Display, has: impl Iterator<Ite
     let more = if has.len() > NAMED { format!(" and {} more", has.len() - NAMED) } else { String::new() };
     let has = has.into_iter().take(NAMED).collect::<Vec<_>>().join(", ");
     let has = if has.is_empty() { "current values: none".to_owned() } else { format!("current values: {has}{more}") };
-    Failure::usage(format!("--{flag} {missing}: no such entry"))
-        .exit(Exit::NotFound)
-        .cause(has)
-        .note("Nothing was changed.")
+    Failure::usage(format!("--{flag} {missing}: no such entry")).exit(Exit::NotFound).cause(has).note("Nothing was changed.")
 }

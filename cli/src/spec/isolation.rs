@@ -122,7 +122,9 @@ fn is_hosts(text: &str) -> Result<bool, String> {
     match text {
         "host" => Ok(true),
         "" | "private" | "shareable" => Ok(false),
-        other => Err(format!("invalid namespace mode `{other}`: use host or private (sharing another container's namespace is not supported yet)")),
+        other => Err(format!(
+            "invalid namespace mode `{other}`: use host or private (sharing another container's namespace is not supported yet)"
+        )),
     }
 }
 

@@ -48,7 +48,9 @@ fn short(text: &str) -> Result<NetworkFlag, String> {
     if let Some((kind, name)) = text.split_once(':') {
         return match kind {
             "service" if !name.is_empty() => Ok(NetworkFlag::Mode(NetworkMode::Service(name.to_owned()))),
-            "container" => Err(format!("container:{name} is not supported because containers get replaced: name its service instead, as service:NAME")),
+            "container" => {
+                Err(format!("container:{name} is not supported because containers get replaced: name its service instead, as service:NAME"))
+            }
             _ => Err(format!("invalid network `{text}`: use a network name, host, none, or service:NAME")),
         };
     }
@@ -123,7 +125,8 @@ pub(super) fn edit(task: &mut TaskSpec, remove: &[NetworkFlag], add: &[NetworkFl
     }
     let removed_default = remove.iter().filter_map(NetworkFlag::reference).any(|name| ids.get(name) == Some(&DEFAULT_NETWORK));
     if task.network == NetworkMode::Default && task.networks.is_empty() && removed_default {
-        return Err(Failure::usage("cannot remove the default network from a service that has no other network").fix("add another network: --network-add NETWORK"));
+        return Err(Failure::usage("cannot remove the default network from a service that has no other network")
+            .fix("add another network: --network-add NETWORK"));
     }
     if task.networks.as_slice() == [only_default()] {
         task.networks.clear();
@@ -154,7 +157,9 @@ fn give(task: &mut TaskSpec, flag: &NetworkFlag, ids: &NetworkIds) -> Result<(),
             task.network = mode.clone();
         }
         NetworkFlag::Mode(_) => {
-            return Err(Failure::usage("--network-add host, none and service:NAME cannot be combined with other networks: remove them with --network-rm"));
+            return Err(Failure::usage(
+                "--network-add host, none and service:NAME cannot be combined with other networks: remove them with --network-rm",
+            ));
         }
         NetworkFlag::Named { name, .. } if task.network != NetworkMode::Default => {
             let word = word(&task.network);

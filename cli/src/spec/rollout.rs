@@ -99,7 +99,10 @@ impl Rollout {
         update.judge = self.judge;
         self.rollback.apply(rollback);
         if self.judge.is_some() && mode.tasks().is_some_and(|tasks| tasks <= update.canary) {
-            return Err("--judge compares the canaries with the other replicas, but all replicas would be canaries: scale the service up first".to_owned());
+            return Err(
+                "--judge compares the canaries with the other replicas, but all replicas would be canaries: scale the service up first"
+                    .to_owned(),
+            );
         }
         Ok(())
     }

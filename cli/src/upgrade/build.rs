@@ -35,8 +35,10 @@ impl Build {
             let failure = Failure::new("E0211", format!("{} does not contain a `cluster` binary", path.display())).exit(Exit::Usage);
             failure.fix("pass the binary itself, or a .deb or .tar.gz built by deploy/package").note("Nothing was changed.")
         })?;
-        let processor =
-            PROCESSORS.iter().find(|(number, _)| program.get(PROCESSOR) == Some(number)).map_or("an unsupported architecture", |(_, name)| name);
+        let processor = PROCESSORS
+            .iter()
+            .find(|(number, _)| program.get(PROCESSOR) == Some(number))
+            .map_or("an unsupported architecture", |(_, name)| name);
         Ok(Self { digest: hex(&program), processor: processor.to_owned(), program: program.into() })
     }
 }

@@ -56,7 +56,10 @@ impl Drain {
         let failure = Failure::new("E0307", format!("{} still has {tasks} after {}", self.hostname, took(elapsed))).exit(Exit::Timeout);
         left.into_iter()
             .fold(failure, Failure::cause)
-            .fix(format!("keep waiting: cluster node drain {0}     or cancel the drain: cluster node update --availability active {0}", self.hostname))
+            .fix(format!(
+                "keep waiting: cluster node drain {0}     or cancel the drain: cluster node update --availability active {0}",
+                self.hostname
+            ))
             .note("The drain continues in the background, and no new tasks are scheduled on the node.")
     }
 

@@ -102,7 +102,8 @@ fn causes(failure: Failure, causes: &[String]) -> Failure {
 
 /// Returns the error for tasks that cannot be scheduled.
 pub(super) fn unplaceable(name: &str, (running, goal): (u64, u64), reasons: &[String]) -> Failure {
-    let failure = Failure::new("E0302", format!("{name} is at {running}/{goal}: the remaining tasks cannot be scheduled on any node")).exit(Exit::Placement);
+    let failure = Failure::new("E0302", format!("{name} is at {running}/{goal}: the remaining tasks cannot be scheduled on any node"))
+        .exit(Exit::Placement);
     causes(failure, reasons)
         .fix("free up resources, add a node, or change the service's requirements: cluster service update")
         .note("The change is still in effect: the tasks will start as soon as they can be scheduled.")
@@ -125,11 +126,7 @@ fn ending(name: &str, step: &Step) -> Failure {
 
 /// Suggests where to investigate. The logs are mentioned only if a container existed.
 fn look(name: &str, step: &Step, rest: &str) -> String {
-    if step.wrote {
-        format!("see the logs: cluster service logs {name}     and {rest} {name}")
-    } else {
-        format!("see {rest} {name}")
-    }
+    if step.wrote { format!("see the logs: cluster service logs {name}     and {rest} {name}") } else { format!("see {rest} {name}") }
 }
 
 /// Returns whether any of the ended tasks had a container.
@@ -180,5 +177,7 @@ pub(super) fn rolled_back(service: &Service, update: &UpdateStatus, step: &Step)
 pub(super) fn timeout(name: &str, (running, goal): (u64, u64), now: &str, elapsed: Duration) -> Failure {
     let failure = Failure::new("E0303", format!("timed out: {name} is at {running}/{goal} after {}", took(elapsed))).exit(Exit::Timeout);
     let failure = if now.is_empty() { failure } else { failure.cause(now) };
-    failure.fix(format!("check its progress: cluster service ps {name}     or wait longer with --timeout")).note("Stopped waiting. The change continues in the background.")
+    failure
+        .fix(format!("check its progress: cluster service ps {name}     or wait longer with --timeout"))
+        .note("Stopped waiting. The change continues in the background.")
 }

@@ -112,7 +112,11 @@ mod tests {
 
     #[test]
     fn the_field_that_is_wrong_is_named() {
-        for (cron, why) in [("0 25 * * *", "`25` is not a valid hour"), ("0 0 0 * 13 *", "`13` is not a valid month"), ("x * * * *", "`x` is not a valid minute")] {
+        for (cron, why) in [
+            ("0 25 * * *", "`25` is not a valid hour"),
+            ("0 0 0 * 13 *", "`13` is not a valid month"),
+            ("x * * * *", "`x` is not a valid minute"),
+        ] {
             let error = Clock::new(&schedule(cron, "UTC")).unwrap_err();
             assert_eq!(error, ScheduleError::Cron(why.to_owned()));
         }

@@ -162,7 +162,9 @@ fn judge(node: &Node, heard: Option<Timestamp>, presence: &Presence, now: Timest
     let back_by = if node.status.restarting { since.plus(RESTART) } else { Timestamp::default() };
     match (node.status.state, heard) {
         (NodeState::Down, _) => Verdict::Rests,
-        (_, Some(heard)) => unless_before(lead.max(heard).plus(presence.grace).max(back_by), now, down("no heartbeat within the node timeout")),
+        (_, Some(heard)) => {
+            unless_before(lead.max(heard).plus(presence.grace).max(back_by), now, down("no heartbeat within the node timeout"))
+        }
         (NodeState::Ready, None) => unless_before(lead.plus(presence.grace / 2), now, || {
             // Either the node never connected to this leader, so the wait began at the election, or
             // its session has just ended.

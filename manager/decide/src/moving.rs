@@ -109,7 +109,11 @@ fn look<'a>(draft: &mut Draft<'_>, service: &Service, staleness: &mut Staleness,
     let deadline = kept.and_then(|task| deadline(draft, task));
     let kept = kept.filter(|_| !is_replaced && deadline.is_none_or(|at| at > draft.now)).copied();
     for task in leaving.iter().filter(|task| kept.is_none_or(|kept| kept.id != task.id)) {
-        stop(draft, task, if is_replaced { "the task's replacement has taken over" } else { "stopping the task without waiting for a replacement" });
+        stop(
+            draft,
+            task,
+            if is_replaced { "the task's replacement has taken over" } else { "stopping the task without waiting for a replacement" },
+        );
     }
     let Some(kept) = kept else { return is_updated() };
     if let Some(at) = deadline {

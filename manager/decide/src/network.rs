@@ -68,7 +68,8 @@ fn reserved() -> impl Iterator<Item = (Subnet, &'static str)> {
 }
 
 fn choose(view: &View) -> Result<Subnet, Problem> {
-    let pool = view.cluster().map(|cluster| cluster.network).ok_or_else(|| problem("the cluster has not been initialized yet".to_owned()))?;
+    let pool =
+        view.cluster().map(|cluster| cluster.network).ok_or_else(|| problem("the cluster has not been initialized yet".to_owned()))?;
     let mut taken: Vec<Subnet> = view.networks().map(|network| network.subnet).chain([pool.nodes()]).collect();
     taken.sort_unstable();
     let mut index = 0;

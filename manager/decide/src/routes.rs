@@ -52,7 +52,11 @@ pub fn leads_to<'v>(view: &'v View, text: &str) -> Option<&'v Service> {
 pub fn why(view: &View, service: &Service, now: Timestamp) -> Vec<String> {
     let of_route = |route: &Route| {
         let obstacles = obstacles(view, service, route, now);
-        format!("{}: {}", route.name(), if obstacles.is_empty() { format!("forwards to port {}", route.port) } else { obstacles.join("; ") })
+        format!(
+            "{}: {}",
+            route.name(),
+            if obstacles.is_empty() { format!("forwards to port {}", route.port) } else { obstacles.join("; ") }
+        )
     };
     let hosts = view.nodes().filter(|node| node.spec.routes() && !service.spec.routes.is_empty());
     let troubles = hosts.filter_map(|node| Some(format!("on {}: {}", node.description.hostname, node.network.trouble.as_ref()?)));
@@ -90,5 +94,8 @@ fn is_reached(view: &View, target: &Target) -> bool {
 }
 
 fn unreached(target: &Target) -> String {
-    format!("its middleware sends requests to {0}, which is not a service with a route: add the route http://{0},internal to that service", target.host)
+    format!(
+        "its middleware sends requests to {0}, which is not a service with a route: add the route http://{0},internal to that service",
+        target.host
+    )
 }

@@ -58,7 +58,9 @@ pub(crate) fn refusal(service: &Service) -> Option<String> {
         NetworkMode::Default => None,
         NetworkMode::Host => Some(format!("service {name} uses host networking: use --network host for this service too")),
         NetworkMode::None => Some(format!("service {name} has no network to share")),
-        NetworkMode::Service(other) => Some(format!("service {name} itself shares the network of {other}: share the network of {other} instead")),
+        NetworkMode::Service(other) => {
+            Some(format!("service {name} itself shares the network of {other}: share the network of {other} instead"))
+        }
     }
 }
 

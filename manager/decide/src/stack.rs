@@ -272,7 +272,8 @@ impl Draft<'_> {
                     spec.task.networks.push(NetworkAttachment { network: found.id, aliases: aliases.clone(), address: *address });
                 }
                 None => {
-                    return self.problem(name, format!("network {network} does not exist: create it with `cluster network create {network}`"));
+                    return self
+                        .problem(name, format!("network {network} does not exist: create it with `cluster network create {network}`"));
                 }
             }
         }

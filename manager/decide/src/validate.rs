@@ -190,8 +190,13 @@ fn name(problems: &mut Problems, field: &str, name: &str) {
     if !words::is_name(name) {
         let most = limits::NAME_CHARACTERS;
         let like = words::dns_label_like(name).map(|like| format!(", such as `{like}`")).unwrap_or_default();
-        problems
-            .add(field, format!("{} is not a valid name: use 1 to {most} characters from a-z, 0-9, - and _, with no - or _ at either end{like}", Words(name)));
+        problems.add(
+            field,
+            format!(
+                "{} is not a valid name: use 1 to {most} characters from a-z, 0-9, - and _, with no - or _ at either end{like}",
+                Words(name)
+            ),
+        );
     }
 }
 

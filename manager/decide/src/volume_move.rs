@@ -77,7 +77,10 @@ fn stranded(view: &View, now: Timestamp, task: &Task, names: &[&str], to: NodeId
     let spec = view.spec_of(task)?;
     let (name, host) = (task.name(&spec.name), hostname(view, to));
     if spec.mode.is_global() {
-        let why = format!("the volume is used by {name}, a global task that must stay on {}", task.node.map(|node| hostname(view, node)).unwrap_or_default());
+        let why = format!(
+            "the volume is used by {name}, a global task that must stay on {}",
+            task.node.map(|node| hostname(view, node)).unwrap_or_default()
+        );
         return Some(Obstacle { why, fix: format!("remove the service first: cluster service rm {}", spec.name) });
     }
     Some(match refusal_after_move(view, now, task, names, to)? {
@@ -136,7 +139,8 @@ mod tests {
         assert_eq!(why(&bed, &["data", "logs"], home), Some(format!("volume data is already on {here}")));
         bed.update(db, |spec| spec.task.placement.constraints = vec![format!("node.hostname=={here}").parse().unwrap()]);
         bed.settle();
-        let refused = format!("db.1 uses the volume and cannot move with it: {there} does not satisfy the constraint node.hostname == {here}");
+        let refused =
+            format!("db.1 uses the volume and cannot move with it: {there} does not satisfy the constraint node.hostname == {here}");
         assert_eq!(why(&bed, &["data", "logs"], to), Some(refused));
         bed.set_node(to.bits(), NodeState::Down);
         assert_eq!(why(&bed, &["data", "logs"], to), Some(format!("{there} is down")));

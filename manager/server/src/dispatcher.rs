@@ -128,7 +128,9 @@ async fn hello(inbox: &mut Streaming<pb::AgentMessage>) -> Result<pb::Hello, Sta
     let first = first.map_err(|_| Status::deadline_exceeded("timed out waiting for the hello message"))??.and_then(|message| message.item);
     match first {
         Some(pb::agent_message::Item::Hello(hello)) if hello.nonce.len() <= NONCE_BYTES && hello.boot_id.len() <= NONCE_BYTES => Ok(hello),
-        Some(_) | None => Err(Status::invalid_argument("the first message of a session must be a hello, with a nonce and boot id of at most 128 bytes each")),
+        Some(_) | None => Err(Status::invalid_argument(
+            "the first message of a session must be a hello, with a nonce and boot id of at most 128 bytes each",
+        )),
     }
 }
 
@@ -139,7 +141,9 @@ fn refused(node: NodeId, verdict: Verdict) -> Status {
             "another host already has a session as this node, so one of the two is a \
              clone; empty the clone's state directory and join it again"
         }
-        Verdict::Replaced | Verdict::Open => "this agent was replaced by another instance with the same node identity; check whether a clone of this host is running",
+        Verdict::Replaced | Verdict::Open => {
+            "this agent was replaced by another instance with the same node identity; check whether a clone of this host is running"
+        }
     })
 }
 

@@ -83,7 +83,9 @@ impl Broker {
     fn add(&self, subscription: &Arc<Subscription>) -> Result<(), Status> {
         let mut subscriptions = self.lock();
         if subscriptions.len() >= MAX_READERS {
-            return Err(Status::resource_exhausted(format!("the limit of {MAX_READERS} open log readers has been reached; close some and try again")));
+            return Err(Status::resource_exhausted(format!(
+                "the limit of {MAX_READERS} open log readers has been reached; close some and try again"
+            )));
         }
         subscriptions.insert(subscription.id.clone(), Arc::clone(subscription));
         Ok(())

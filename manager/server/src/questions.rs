@@ -35,7 +35,9 @@ impl Questions {
         let nodes: BTreeSet<NodeId> = nodes.collect();
         let mut questions = self.lock();
         if questions.len() >= MAX_PENDING_REQUESTS {
-            return Err(Status::resource_exhausted(format!("the limit of {MAX_PENDING_REQUESTS} concurrent usage requests has been reached; try again later")));
+            return Err(Status::resource_exhausted(format!(
+                "the limit of {MAX_PENDING_REQUESTS} concurrent usage requests has been reached; try again later"
+            )));
         }
         let id = RequestId::from_bits(rand::random()).to_string();
         // Buffer all responses, so that a slow client never blocks a session.

@@ -65,7 +65,9 @@ impl Relay {
     fn wait(&self) -> Result<(Waiting<'_>, oneshot::Receiver<Visit>), Status> {
         let mut waiting = self.lock();
         if waiting.len() >= MAX_WAITING_CLIENTS {
-            return Err(Status::resource_exhausted(format!("the limit of {MAX_WAITING_CLIENTS} pending relay requests has been reached; try again later")));
+            return Err(Status::resource_exhausted(format!(
+                "the limit of {MAX_WAITING_CLIENTS} pending relay requests has been reached; try again later"
+            )));
         }
         let id = RequestId::from_bits(rand::random()).to_string();
         let (meets, met) = oneshot::channel();
@@ -86,7 +88,8 @@ pub(crate) async fn open<S>(core: &Core, relay: &Relay, mut asked: Streaming<pb:
 where
     S: AsyncFnOnce(&str, pb::Errand) -> Result<pb::Reached, Status>,
 {
-    let first = timeout(ERRAND, asked.message()).await.map_err(|_| Status::deadline_exceeded("timed out waiting for the relay request"))??;
+    let first =
+        timeout(ERRAND, asked.message()).await.map_err(|_| Status::deadline_exceeded("timed out waiting for the relay request"))??;
     let Some(pb::ToNode { item: Some(Asked::Errand(errand)) }) = first else {
         return Err(Status::invalid_argument("the first message from a client must be a relay request"));
     };
@@ -140,7 +143,8 @@ fn absent(core: &Core, reached: &pb::Reached) -> ApiError {
 
 /// Accepts a node that connects back, and returns the stream of messages from its client.
 pub(crate) async fn serve(relay: &Relay, node: NodeId, mut said: Streaming<pb::FromNode>) -> Result<ToNode, Status> {
-    let first = timeout(ERRAND, said.message()).await.map_err(|_| Status::deadline_exceeded("timed out waiting for the relay request id"))??;
+    let first =
+        timeout(ERRAND, said.message()).await.map_err(|_| Status::deadline_exceeded("timed out waiting for the relay request id"))??;
     let Some(pb::FromNode { item: Some(Said::Errand(id)), takes }) = first else {
         return Err(Status::invalid_argument("the first message from a node must be the relay request id"));
     };

@@ -95,7 +95,8 @@ impl State {
         for service in self.services.rows() {
             let shared = |port: &&PublishedPort| self.services.index().publishing(port.published, port.protocol) != Some(service.id);
             let shared = service.endpoint.ports.iter().find(shared);
-            problems.extend(shared.map(|port| format!("service {}: port {} is also published by another service", service.id, port.published)));
+            problems
+                .extend(shared.map(|port| format!("service {}: port {} is also published by another service", service.id, port.published)));
         }
     }
 

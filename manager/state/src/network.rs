@@ -64,7 +64,9 @@ impl State {
         }
         match self.addresses.within(network.subnet).next() {
             Some((_, Holder::Task(task))) => refuse(key, format!("task {} has not stopped yet{}", task.short(), self.whereabouts(task))),
-            Some((_, Holder::Service(service))) => refuse(key, format!("an address of service {} has not been released yet", service.short())),
+            Some((_, Holder::Service(service))) => {
+                refuse(key, format!("an address of service {} has not been released yet", service.short()))
+            }
             None => Ok(()),
         }
     }

@@ -62,7 +62,10 @@ fn has_seen(service: &Service, status: &UpdateStatus) -> Result<(), String> {
     if status.steered == steered {
         return Ok(());
     }
-    Err(format!("the update was paused, resumed or promoted at index {}, but this status is based on index {}", steered.0, status.steered.0))
+    Err(format!(
+        "the update was paused, resumed or promoted at index {}, but this status is based on index {}",
+        steered.0, status.steered.0
+    ))
 }
 
 /// Replaces the spec of a service. An identical spec is a no-op.

@@ -130,7 +130,8 @@ impl State {
         let placed = self.tasks.rows().filter(|task| task.is_wanted() && task.holds_resources());
         problems.extend(placed.filter_map(|task| Some(format!("task {}: {}", task.id, self.strays(task, task.node?)?))));
         let shared = self.named.rows().filter(|named| self.check_new_volume(named).is_err());
-        problems.extend(shared.map(|named| format!("volume {}: the name is used by both a single volume and per-node volumes", named.name)));
+        problems
+            .extend(shared.map(|named| format!("volume {}: the name is used by both a single volume and per-node volumes", named.name)));
     }
 }
 

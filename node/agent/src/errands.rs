@@ -154,8 +154,7 @@ impl Errands {
             }
             Some(What::ShowDisk(pb::ShowDisk {})) => answer(Answer::Disk(self.store.usage().await?), caller).await,
             None => {
-                Err("this node or the managers run an older version of cluster that does not support this request; upgrade them"
-                    .to_owned())
+                Err("this node or the managers run an older version of cluster that does not support this request; upgrade them".to_owned())
             }
         }
     }

@@ -87,7 +87,10 @@ async fn publish(channel: Channel, sources: Sources, wanted: pb::LogsWanted) {
             answer = &mut call => return answer.map(drop),
             () = &mut feed => {}
         }
-        tokio::time::timeout(CLOSING, call).await.unwrap_or_else(|_| Err(tonic::Status::deadline_exceeded("timed out waiting for a response"))).map(drop)
+        tokio::time::timeout(CLOSING, call)
+            .await
+            .unwrap_or_else(|_| Err(tonic::Status::deadline_exceeded("timed out waiting for a response")))
+            .map(drop)
     };
     if let Err(status) = end.await {
         tracing::debug!(subscription, code = %status.code(), message = status.message(), "log stream ended early");

@@ -72,7 +72,9 @@ impl From {
     pub(crate) fn open(&self, path: &str) -> Result<OwnedFd, String> {
         self.place.open(path, OFlags::PATH).map_err(|error| match error {
             Errno::NOENT if self.keeps_owners => format!("{path} does not exist"),
-            Errno::NOENT => format!("{} does not exist in the build context, or is excluded by .dockerignore", path.trim_start_matches('/')),
+            Errno::NOENT => {
+                format!("{} does not exist in the build context, or is excluded by .dockerignore", path.trim_start_matches('/'))
+            }
             error => format!("{path}: {error}"),
         })
     }

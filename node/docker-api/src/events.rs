@@ -45,7 +45,8 @@ pub(crate) async fn events(engine: &Arc<Engine>, call: Call) -> Answer {
     // them all.
     reply::stream(
         reply::JSON,
-        chosen.map(|event| event.map(|event| reply::line(&event)).ok_or_else(|| io::Error::other("the client is reading events too slowly"))),
+        chosen
+            .map(|event| event.map(|event| reply::line(&event)).ok_or_else(|| io::Error::other("the client is reading events too slowly"))),
     )
 }
 

@@ -112,7 +112,9 @@ async fn give_name(engine: &Engine, reference: String, id: &str, name: &ImageRef
 }
 
 async fn search(_: &Arc<Engine>, _: Call) -> Answer {
-    Err(Fault::refused("searching registries is not supported; use the registry's website, or list the cluster's images with `docker images`"))
+    Err(Fault::refused(
+        "searching registries is not supported; use the registry's website, or list the cluster's images with `docker images`",
+    ))
 }
 
 /// Publishes an image event.

@@ -120,5 +120,7 @@ async fn plugin(_: &Arc<Engine>, call: Call) -> Answer {
 }
 
 async fn refuse_plugin(_: &Arc<Engine>, _: Call) -> Answer {
-    Err(Fault::refused("plugins are not supported: NFS and CIFS volumes and the syslog, journald, gelf and fluentd log drivers are built in"))
+    Err(Fault::refused(
+        "plugins are not supported: NFS and CIFS volumes and the syslog, journald, gelf and fluentd log drivers are built in",
+    ))
 }

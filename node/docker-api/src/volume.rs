@@ -51,7 +51,9 @@ async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
 async fn create(engine: &Arc<Engine>, mut call: Call) -> Answer {
     let (plain, Asked { name, driver, driver_opts, labels }) = (engine.plain()?, go::read(&call.json().await?)?);
     if !["", "local"].contains(&driver.as_str()) {
-        return Err(Fault::missing(format!("plugin {driver:?} not found: only the `local` driver is supported, which can mount NFS and CIFS with `--opt`")));
+        return Err(Fault::missing(format!(
+            "plugin {driver:?} not found: only the `local` driver is supported, which can mount NFS and CIFS with `--opt`"
+        )));
     }
     let volume = Volume { name, labels, options: driver_opts, ..Volume::default() };
     let volume = plain.create_volume(if volume.name.is_empty() { volume.anonymous() } else { volume }).await?;

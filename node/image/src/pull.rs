@@ -122,7 +122,10 @@ pub(crate) async fn describe(inner: &Inner, image: &ImageRef) -> Result<Vec<u8>,
 pub(crate) async fn enter(inner: &Inner, registry: &str, credentials: Credentials, may_learn: bool) -> Result<Option<String>, ImageError> {
     // The name becomes part of a URL and of a path.
     if format!("{registry}/image").parse::<ImageRef>().is_err() {
-        return Err(ImageError::Registry { registry: registry.escape_debug().to_string(), reason: "the address must have the form HOST[:PORT]".to_owned() });
+        return Err(ImageError::Registry {
+            registry: registry.escape_debug().to_string(),
+            reason: "the address must have the form HOST[:PORT]".to_owned(),
+        });
     }
     let nothing = ImageRef { registry: registry.to_owned(), repository: String::new(), tag: None, digest: None };
     let registry = if nothing.is_own() {

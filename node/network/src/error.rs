@@ -22,8 +22,10 @@ pub enum NetworkError {
     #[error("no free port between 30000 and 32767 on this host")]
     NoPort,
     /// A port is published on an address that this host does not have.
-    #[error("cannot publish container port {port} on {address}: this host does not have \
-     that address; use a placement constraint to choose the node")]
+    #[error(
+        "cannot publish container port {port} on {address}: this host does not have \
+     that address; use a placement constraint to choose the node"
+    )]
     NoAddress {
         /// The requested host address.
         address: Ipv4Addr,

@@ -64,7 +64,8 @@ fn make(path: &Path) -> Result<(), NetworkError> {
     unshare(CloneFlags::CLONE_NEWNET).map_err(NetworkError::kernel("creating a network namespace"))?;
     sysctl::settle_inside();
     let none: Option<&str> = None;
-    mount(Some("/proc/thread-self/ns/net"), path, none, MsFlags::MS_BIND, none).map_err(NetworkError::kernel("bind-mounting a network namespace"))
+    mount(Some("/proc/thread-self/ns/net"), path, none, MsFlags::MS_BIND, none)
+        .map_err(NetworkError::kernel("bind-mounting a network namespace"))
 }
 
 /// Returns whether the file is a mounted namespace. After a reboot it is only an empty file.

@@ -31,7 +31,8 @@ where
             Err(_) => Err(format!("no data was received for {} s", SILENCE.as_secs())),
         };
         length += piece.as_ref().map_or(0, |piece| piece.len() as u64);
-        let piece = piece.and_then(|piece| if is_fast(began.elapsed(), length) { Ok(piece) } else { Err("the transfer was too slow".to_owned()) });
+        let piece =
+            piece.and_then(|piece| if is_fast(began.elapsed(), length) { Ok(piece) } else { Err("the transfer was too slow".to_owned()) });
         let goes_on = piece.is_ok();
         Some((piece, (stream, length, goes_on)))
     })

@@ -22,11 +22,12 @@ impl Refusal {
     pub(crate) const NO_ANSWER: Self = Self { status: 502, why: "the service closed the connection without a response" };
     pub(crate) const UNREACHED: Self = Self { status: 502, why: "no replica of the service accepts connections on this route's port" };
     pub(crate) const NOBODY: Self = Self { status: 503, why: "no replica of the service is available" };
-    pub(crate) const CLOSED: Self = Self { status: 503, why: "this route depends on a middleware or service that is unavailable; run `cluster why` for details" };
-    pub(crate) const UNCERTIFIED: Self =
-        Self { status: 503, why: "this host name has no certificate yet; run `cluster why` for details" };
+    pub(crate) const CLOSED: Self =
+        Self { status: 503, why: "this route depends on a middleware or service that is unavailable; run `cluster why` for details" };
+    pub(crate) const UNCERTIFIED: Self = Self { status: 503, why: "this host name has no certificate yet; run `cluster why` for details" };
     pub(crate) const LATE: Self = Self { status: 504, why: "timed out waiting for a response from the service" };
-    pub(crate) const CIRCLE: Self = Self { status: 508, why: "routing loop detected: the request has passed through the cluster's routers too many times" };
+    pub(crate) const CIRCLE: Self =
+        Self { status: 508, why: "routing loop detected: the request has passed through the cluster's routers too many times" };
 
     /// Returns a 400 error for a malformed or ambiguous request.
     pub(crate) fn unclear(why: &'static str) -> Self {

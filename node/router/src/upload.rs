@@ -118,7 +118,9 @@ impl Source {
         let Poll::Ready(frame) = inflow::poll(&mut self.body, self.version, context) else {
             return self.pace.as_mut().map_or(Poll::Pending, |pace| pace.poll(context).map(|()| Err(Refusal::SLOW)));
         };
-        let Some(frame) = frame.transpose().map_err(|_| Refusal::unclear("the request body is incomplete or malformed"))? else { return Poll::Ready(Ok(None)) };
+        let Some(frame) = frame.transpose().map_err(|_| Refusal::unclear("the request body is incomplete or malformed"))? else {
+            return Poll::Ready(Ok(None));
+        };
         let bytes = frame.data_ref().map_or(0, Bytes::len);
         (self.bytes, self.moved) = (self.bytes + bytes as u64, Instant::now());
         self.pace.iter_mut().for_each(|pace| pace.came(bytes));

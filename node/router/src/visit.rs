@@ -96,7 +96,9 @@ impl<'a> Visit<'a> {
             }
         };
         if head.loosely().map_err(Refusal::response)?.is_some_and(is_barred) {
-            return Err(Refusal::unclear("ambiguous request path: a server could interpret it as the path of another route").response().into());
+            return Err(Refusal::unclear("ambiguous request path: a server could interpret it as the path of another route")
+                .response()
+                .into());
         }
         Ok(Self { router, entry, upload: Upload::new(body, &router.limits, &head), head })
     }

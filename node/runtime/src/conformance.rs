@@ -200,7 +200,8 @@ impl Suite<'_> {
         self.start(task).await?;
         let pid = self.observe(task).await?.container.pid;
         for _ in 0..2 {
-            let hung = timeout(PATIENCE, self.probe_of(task, Check::Readiness)).await.map_err(|_| "the probe never returned".to_owned())??;
+            let hung =
+                timeout(PATIENCE, self.probe_of(task, Check::Readiness)).await.map_err(|_| "the probe never returned".to_owned())??;
             self.check(&format!("a timeout, not {hung:?}"), matches!(hung, ProbeOutcome::TimedOut { .. }))?;
             let passed = self.probe_of(task, Check::Health).await?;
             self.check(&format!("a pass, not {passed:?}"), matches!(passed, ProbeOutcome::Exited { code: 0, .. }))?;

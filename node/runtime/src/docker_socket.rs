@@ -66,7 +66,9 @@ pub(crate) fn folder(sockets: Option<&DockerSockets>, spec: &ContainerSpec, is_t
     match spec.labels.get(DOCKER_ACCESS_LABEL).map_or(if is_task { "read" } else { "full" }, String::as_str) {
         "none" => Ok(None),
         access @ ("read" | "full") => sockets.folder(access).map(Some).map_err(failed),
-        other => Err(RuntimeError::Rejected(format!("invalid value `{other}` for label {DOCKER_ACCESS_LABEL}: must be none, read or full"))),
+        other => {
+            Err(RuntimeError::Rejected(format!("invalid value `{other}` for label {DOCKER_ACCESS_LABEL}: must be none, read or full")))
+        }
     }
 }
 

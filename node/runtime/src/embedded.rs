@@ -92,7 +92,9 @@ impl EmbeddedRuntime {
             return Err(RuntimeError::Failed("running containers requires root: run the daemon as root".to_owned()));
         }
         make_dirs(&config.data_dir).map_err(failed("create the runtime directory"))?;
-        private_dir(&config.volumes_dir).and_then(|()| volumes::clear(&config.volumes_dir)).map_err(failed("open the volumes directory"))?;
+        private_dir(&config.volumes_dir)
+            .and_then(|()| volumes::clear(&config.volumes_dir))
+            .map_err(failed("open the volumes directory"))?;
         let layout = Layout::detect().map_err(failed("read /sys/fs/cgroup"))?;
         let boot = boot_id().map_err(failed("read the boot ID"))?;
         let spawner = Spawner::new(&config.shim).map_err(failed("copy the shim binary"))?;

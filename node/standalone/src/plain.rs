@@ -168,9 +168,7 @@ impl Plain {
     fn entry(&self, container: &Container) -> Result<Arc<Entry>, PlainError> {
         if container.is_task {
             let name = &container.wish.name;
-            return Err(PlainError::Conflict(format!(
-                "{name} is a task that is managed by its service: use `docker service update`"
-            )));
+            return Err(PlainError::Conflict(format!("{name} is a task that is managed by its service: use `docker service update`")));
         }
         self.book()
             .containers

@@ -106,7 +106,8 @@ impl Call {
                 Ok(Self { reached, is_old: takes == 0, aftermath, speaker, said, answer: None })
             }
             Some(_) | None => {
-                Err(Failure::new("E0901", "unexpected first message from the manager").fix("use the same version of `cluster` as the daemon"))
+                Err(Failure::new("E0901", "unexpected first message from the manager")
+                    .fix("use the same version of `cluster` as the daemon"))
             }
         }
     }

@@ -51,7 +51,9 @@ impl FromStr for Host {
         if address.contains("://") {
             return Err(format!("unsupported scheme in `{text}`: use unix:///PATH, ssh://USER@HOST or HOST:PORT"));
         }
-        manager(address).map(Self::Manager).ok_or_else(|| format!("invalid address `{text}`: expected unix:///PATH, ssh://USER@HOST or HOST:PORT"))
+        manager(address)
+            .map(Self::Manager)
+            .ok_or_else(|| format!("invalid address `{text}`: expected unix:///PATH, ssh://USER@HOST or HOST:PORT"))
     }
 }
 
@@ -142,7 +144,9 @@ pub(crate) async fn connect(target: &Target) -> Result<Connection, Failure> {
             (pinned(address, token).await?, Badge::new(caller::TOKEN, &token.to_string()))
         }
         (Host::Manager(address), None) => {
-            return Err(Failure::new("E0107", format!("the manager {address} requires a certificate or an access token")).exit(Exit::Denied));
+            return Err(
+                Failure::new("E0107", format!("the manager {address} requires a certificate or an access token")).exit(Exit::Denied)
+            );
         }
     };
     Ok(InterceptedService::new(channel, badge))
@@ -154,7 +158,8 @@ pub(crate) async fn over(stream: DuplexStream) -> Result<Connection, Failure> {
     let dial =
         tower::service_fn(move |_| std::future::ready(stream.take().ok_or_else(|| std::io::Error::other("the connection is closed"))));
     let channel = flow::wide(Endpoint::from_static("http://cluster")).connect_with_connector(dial).await;
-    let channel = channel.map_err(|error| Failure::new("E0101", format!("cannot connect to the node's daemon: {error}")).exit(Exit::Unavailable))?;
+    let channel =
+        channel.map_err(|error| Failure::new("E0101", format!("cannot connect to the node's daemon: {error}")).exit(Exit::Unavailable))?;
     Ok(InterceptedService::new(channel, Badge::default()))
 }
 

@@ -53,13 +53,7 @@ impl Events {
 
 fn missed(until_ms: u64) -> pb::Event {
     let (r#type, action) = ("events".to_owned(), "missed".to_owned());
-    pb::Event {
-        at_ms: until_ms,
-        r#type,
-        action,
-        words: "missed: earlier events are no longer retained".to_owned(),
-        ..Default::default()
-    }
+    pb::Event { at_ms: until_ms, r#type, action, words: "missed: earlier events are no longer retained".to_owned(), ..Default::default() }
 }
 
 /// Formats an event cursor, such as `4711-2`.

@@ -54,7 +54,9 @@ fn read_file(
     match file.format.as_str() {
         "" | ".env" => read(&source, found, &own, report),
         "raw" => read_raw(&source, found, &own, report),
-        other => return Err(Problem::new(format!("unsupported env_file format \"{other}\"")).help("use raw, or omit the format".to_owned())),
+        other => {
+            return Err(Problem::new(format!("unsupported env_file format \"{other}\"")).help("use raw, or omit the format".to_owned()));
+        }
     }
     Ok(())
 }

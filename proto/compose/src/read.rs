@@ -145,7 +145,12 @@ impl Reader<'_> {
         };
         match split(text) {
             Ok(words) => node.with(Value::List(words.into_iter().map(|word| node.child(Value::Text(word))).collect())),
-            Err(reason) => self.wrong(&node, format!("{path} is not a valid command: {reason}"), "write it as a list to avoid quoting".to_owned(), path),
+            Err(reason) => self.wrong(
+                &node,
+                format!("{path} is not a valid command: {reason}"),
+                "write it as a list to avoid quoting".to_owned(),
+                path,
+            ),
         }
     }
 

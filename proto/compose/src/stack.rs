@@ -199,7 +199,11 @@ impl Maker<'_> {
             self.stack.services.iter().map(|service| (service.key.clone(), service.spec.name.clone())).collect();
         for (key, name) in services {
             if let Some(other) = keys.insert(name.clone(), key.clone()) {
-                self.problem(&format!("services.{key}"), format!("the services {key} and {other} would both be named {name} in the cluster"), "rename one of them");
+                self.problem(
+                    &format!("services.{key}"),
+                    format!("the services {key} and {other} would both be named {name} in the cluster"),
+                    "rename one of them",
+                );
             }
         }
     }

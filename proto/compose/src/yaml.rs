@@ -63,15 +63,16 @@ impl<'a> Reader<'a> {
 
     fn next(&mut self) -> Result<(Event<'a>, Span), Box<Problem>> {
         let event = self.events.next_event().unwrap_or_else(|| Ok((Event::StreamEnd, Span::default())));
-        event
-            .map_err(|fault: ScanError| Box::new(Problem::new(format!("invalid YAML: {}", fault.info())).at(self.mark(*fault.marker()))))
+        event.map_err(|fault: ScanError| Box::new(Problem::new(format!("invalid YAML: {}", fault.info())).at(self.mark(*fault.marker()))))
     }
 
     fn node(&mut self, event: Event<'a>, span: Span, level: usize) -> Result<Tree, Box<Problem>> {
         let place = self.place(span);
         self.values += 1;
         if self.values > MOST_VALUES || level > MOST_LEVELS {
-            return Err(Box::new(Problem::new(format!("the document is too large (limit: {MOST_VALUES} values, {MOST_LEVELS} levels)")).at(place)));
+            return Err(Box::new(
+                Problem::new(format!("the document is too large (limit: {MOST_VALUES} values, {MOST_LEVELS} levels)")).at(place),
+            ));
         }
         let mut written = None;
         let (value, depth, anchor, tag) = match event {
@@ -170,7 +171,9 @@ impl<'a> Reader<'a> {
                 *map = other;
             }
             Value::List(maps) if maps.iter().all(|node| node.map().is_some()) => maps.into_iter().for_each(|node| self.merge(map, node)),
-            _ => self.report.problem(Problem::new("only maps can be merged").at(place).help("use <<: *name or <<: [*one, *two]".to_owned())),
+            _ => {
+                self.report.problem(Problem::new("only maps can be merged").at(place).help("use <<: *name or <<: [*one, *two]".to_owned()))
+            }
         }
     }
 

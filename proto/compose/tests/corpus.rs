@@ -241,9 +241,13 @@ fn fate(key: &str, spec: &ServiceSpec, stack: &[&ServiceSpec]) -> &'static str {
     let (given, key) = (read(spec), key.to_lowercase());
     let wrong = validate::service(&ServiceSpec { routes: given.routes.clone(), ..spec.clone() });
     match given.problems.first() {
-        Some(problem) if problem.reason.contains("Traefik v1") => "on a service with Traefik v1 labels: rejected with a suggested replacement",
+        Some(problem) if problem.reason.contains("Traefik v1") => {
+            "on a service with Traefik v1 labels: rejected with a suggested replacement"
+        }
         Some(_) => "on a service that is rejected with a reason",
-        None if wrong.iter().any(|problem| problem.field.starts_with("routes")) => "on a service with an invalid host or password: rejected",
+        None if wrong.iter().any(|problem| problem.field.starts_with("routes")) => {
+            "on a service with an invalid host or password: rejected"
+        }
         None if given.notes.iter().any(|note| note.contains(&key)) => "named in a note",
         None if given.routes.is_empty() && !given.notes.is_empty() => "on a service without a route: explained in a note",
         // Any certificate resolver name is accepted.

@@ -22,7 +22,8 @@ pub fn change(settings: Settings, instructions: &[String]) -> Result<Settings, P
         let done = scene.take(instruction).map_err(his)?;
         if matches!(done.step, Step::Run(_) | Step::Copy(_)) {
             let what = "instructions that change files are not allowed here: use CMD, ENTRYPOINT, \
-             ENV, EXPOSE, LABEL, ONBUILD, USER, VOLUME or WORKDIR".to_owned();
+             ENV, EXPOSE, LABEL, ONBUILD, USER, VOLUME or WORKDIR"
+                .to_owned();
             return Err(his(Problem { line: instruction.line, what }));
         }
     }

@@ -213,7 +213,9 @@ fn from(words: &[&str], platform: Option<String>) -> Result<Kind, String> {
             let name = name.to_ascii_lowercase();
             let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_.".contains(c);
             if !name.starts_with(|c: char| c.is_ascii_lowercase()) || !name.chars().all(is_plain) {
-                return Err(format!("invalid stage name {name}: it must start with a letter and contain only letters, digits, `-`, `_` and `.`"));
+                return Err(format!(
+                    "invalid stage name {name}: it must start with a letter and contain only letters, digits, `-`, `_` and `.`"
+                ));
             }
             Ok(Kind::From((*image).to_owned(), Some(name), platform))
         }

@@ -269,7 +269,9 @@ impl Scene {
         for word in text.split_whitespace() {
             let (range, protocol) = word.split_once('/').unwrap_or((word, "tcp"));
             let (first, last) = range.split_once('-').unwrap_or((range, range));
-            let number = |text: &str| text.parse::<u16>().map_err(|_| format!("invalid port {word}: expected a form such as 80, 80/udp or 8000-8010"));
+            let number = |text: &str| {
+                text.parse::<u16>().map_err(|_| format!("invalid port {word}: expected a form such as 80, 80/udp or 8000-8010"))
+            };
             all.extend((number(first)?..=number(last)?).map(|port| format!("{port}/{}", protocol.to_lowercase())));
         }
         all.sort();

@@ -50,7 +50,9 @@ fn escape(lines: &[&str]) -> Result<char, Problem> {
         match (name.trim().to_ascii_lowercase().as_str(), value.trim()) {
             ("escape", "\\") => return Ok('\\'),
             ("escape", "`") => return Ok('`'),
-            ("escape", other) => return Err(Problem { line: place + 1, what: format!("invalid escape character {other}: expected \\ or `") }),
+            ("escape", other) => {
+                return Err(Problem { line: place + 1, what: format!("invalid escape character {other}: expected \\ or `") });
+            }
             ("syntax" | "check", _) => {}
             _ => break,
         }

@@ -188,7 +188,9 @@ mod tests {
         ] {
             assert_eq!(replace(word, '\\', &value).unwrap(), meant, "{word}");
         }
-        for (word, why) in [("${A^^}", "unsupported modifier ^"), ("${A", "missing }"), ("'a", "unterminated single quote"), ("${N:?gone}", "N: gone")] {
+        for (word, why) in
+            [("${A^^}", "unsupported modifier ^"), ("${A", "missing }"), ("'a", "unterminated single quote"), ("${N:?gone}", "N: gone")]
+        {
             assert!(replace(word, '\\', &value).unwrap_err().contains(why), "{word}");
         }
         assert_eq!(replace_in_lines("v=$A \"q\" '$A' \\$A\n", '\\', &value).unwrap(), "v=1 \"q\" '1' $A\n");

@@ -51,7 +51,10 @@ impl FromStr for Access {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        Self::ALL.into_iter().find(|access| access.word() == text).ok_or_else(|| format!("invalid role `{text}`: use operator, deploy or read"))
+        Self::ALL
+            .into_iter()
+            .find(|access| access.word() == text)
+            .ok_or_else(|| format!("invalid role `{text}`: use operator, deploy or read"))
     }
 }
 

@@ -62,7 +62,9 @@ pub enum InvalidConstraint {
     #[error("`{0}` has no operator: write KEY==VALUE or KEY!=VALUE")]
     Operator(String),
     /// The key is unknown.
-    #[error("unknown constraint key `{0}`: use node.id, node.hostname, node.role, node.platform.os, node.platform.arch or node.labels.NAME")]
+    #[error(
+        "unknown constraint key `{0}`: use node.id, node.hostname, node.role, node.platform.os, node.platform.arch or node.labels.NAME"
+    )]
     Key(String),
     /// The key refers to a Docker engine label, which is not supported.
     #[error(

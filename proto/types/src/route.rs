@@ -259,7 +259,8 @@ impl FromStr for Route {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (url, rest) = text.split_once(',').unwrap_or((text, ""));
-        let (scheme, place) = url.trim().split_once("://").ok_or_else(|| format!("a route must start with a scheme: write https://{url}"))?;
+        let (scheme, place) =
+            url.trim().split_once("://").ok_or_else(|| format!("a route must start with a scheme: write https://{url}"))?;
         let (host, path) = place.split_once('/').unwrap_or((place, ""));
         if let Some((host, port)) = host.split_once(':') {
             return Err(format!("routes are served on ports 80 and 443; to set the container port, write {scheme}://{host},port={port}"));

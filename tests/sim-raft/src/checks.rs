@@ -82,7 +82,11 @@ impl Checks {
 
     fn state_at(&mut self, manager: u64, index: u64, hash: u64) -> Found {
         let known = *self.hashes.entry(index).or_insert(hash);
-        if known == hash { Ok(()) } else { Err(("replicas", format!("manager {manager} has another state at {index}: {hash:x}, not {known:x}"))) }
+        if known == hash {
+            Ok(())
+        } else {
+            Err(("replicas", format!("manager {manager} has another state at {index}: {hash:x}, not {known:x}")))
+        }
     }
 
     fn version(&mut self, manager: u64, key: ObjectKey, version: Version, kind: EventKind) -> Found {
@@ -91,7 +95,9 @@ impl Checks {
             return Ok(());
         }
         match self.versions.insert((manager, key), version) {
-            Some(before) if before >= version => Err(("versions", format!("manager {manager}: {key:?} goes from {before:?} to {version:?}"))),
+            Some(before) if before >= version => {
+                Err(("versions", format!("manager {manager}: {key:?} goes from {before:?} to {version:?}")))
+            }
             _ => Ok(()),
         }
     }
@@ -158,7 +164,10 @@ impl Checks {
         if applied >= acknowledged_before {
             return Ok(());
         }
-        Err(("linearizability", format!("a read at manager {manager} sees {applied}, and {acknowledged_before} was acknowledged before it")))
+        Err((
+            "linearizability",
+            format!("a read at manager {manager} sees {applied}, and {acknowledged_before} was acknowledged before it"),
+        ))
     }
 
     pub(crate) fn index_of(&self, manager: u64) -> u64 {

@@ -85,8 +85,10 @@ impl Loss {
             self.until("all tasks are running on other nodes", async || Ok(placed(client, name, node).await?.1 == self.replicas)).await?;
             times.push(cut.elapsed());
             shell(&self.heal)?;
-            self.until("the node is ready again", async || Ok(client.one::<NodeView>(&self.node).await?.node.status.state == NodeState::Ready))
-                .await?;
+            self.until("the node is ready again", async || {
+                Ok(client.one::<NodeView>(&self.node).await?.node.status.state == NodeState::Ready)
+            })
+            .await?;
         }
         Ok(times)
     }

@@ -28,7 +28,9 @@ impl Diff {
         let label = |number: u64| format!("{reference}@{number}");
         let (old, new) = match self.file {
             Some(file) => ((label(found.number), found.data), (file.display().to_string(), content(&file)?)),
-            None if found.number <= 1 => return Err(Failure::usage(format!("{} is the first version; specify a file to compare it with", label(found.number)))),
+            None if found.number <= 1 => {
+                return Err(Failure::usage(format!("{} is the first version; specify a file to compare it with", label(found.number))));
+            }
             None => ((label(found.number - 1), read(client, reference, found.number - 1).await?.data), (label(found.number), found.data)),
         };
         let (before, after) = (String::from_utf8_lossy(&old.1), String::from_utf8_lossy(&new.1));

@@ -48,7 +48,10 @@ impl Create {
             _ => {}
         }
         Contexts::own()?.create(&self.name, &Context { host: self.host, token })?;
-        print::words(&format!("ok  context created. To switch to it: cluster context use {0}\n    For a single command: cluster --context {0} COMMAND", self.name));
+        print::words(&format!(
+            "ok  context created. To switch to it: cluster context use {0}\n    For a single command: cluster --context {0} COMMAND",
+            self.name
+        ));
         print::data(&format!("{}\n", self.name))
     }
 }

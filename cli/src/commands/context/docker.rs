@@ -94,13 +94,19 @@ impl Place<'_> {
     /// remote.
     fn clients<T>(&self, work: impl FnOnce(&Clients) -> io::Result<T>) -> Result<T, Failure> {
         if !matches!(self.host, Host::Socket(_)) {
-            return Err(Failure::usage(format!("client certificates can only be managed on their own host, but this command is directed at {}", self.host))
-                .fix("run it on that host: ssh root@HOST cluster context docker create NAME \
-                 --tls HOST --export | docker context import NAME -")
-                .fix("to manage this host's certificates, add --context default"));
+            return Err(Failure::usage(format!(
+                "client certificates can only be managed on their own host, but this command is directed at {}",
+                self.host
+            ))
+            .fix(
+                "run it on that host: ssh root@HOST cluster context docker create NAME \
+                 --tls HOST --export | docker context import NAME -",
+            )
+            .fix("to manage this host's certificates, add --context default"));
         }
         work(&Clients::of(self.data_dir)).map_err(|error| {
-            let failure = Failure::new("E0902", format!("cannot access the Docker client certificates in {}: {error}", self.data_dir.display()));
+            let failure =
+                Failure::new("E0902", format!("cannot access the Docker client certificates in {}: {error}", self.data_dir.display()));
             match error.kind() {
                 io::ErrorKind::PermissionDenied => failure.exit(Exit::Denied).fix("run the command with sudo"),
                 _ => failure.fix("if the daemon uses another data directory, add --identity DIR"),

@@ -16,7 +16,8 @@ pub(super) async fn run(client: &Client, reference: &str, wanted: What) -> Resul
     let mut tasks = client.tasks(request).await?;
     tasks.retain(|view| view.task.is_wanted() && view.task.status.state == TaskState::Running);
     if tasks.is_empty() {
-        return Err(Failure::new("E0420", format!("service {reference} has no running containers")).fix(format!("check its tasks: cluster service ps {reference}")));
+        return Err(Failure::new("E0420", format!("service {reference} has no running containers"))
+            .fix(format!("check its tasks: cluster service ps {reference}")));
     }
     let width = tasks.iter().map(|view| view.name().len()).max().unwrap_or_default();
     let calls = tasks.iter().map(|view| one(client, view, wanted.clone(), width));

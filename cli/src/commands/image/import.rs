@@ -61,7 +61,9 @@ impl Import {
         let path = self.file.as_ref().or(self.input.as_ref());
         let Some(path) = path.filter(|path| path.as_os_str() != "-") else {
             if path.is_none() && std::io::stdin().is_terminal() {
-                return Err(Failure::usage("no archive was specified").fix("run `cluster image load FILE`, or pipe an archive to standard input"));
+                return Err(
+                    Failure::usage("no archive was specified").fix("run `cluster image load FILE`, or pipe an archive to standard input")
+                );
             }
             return Ok(Box::new(tokio::io::stdin()));
         };

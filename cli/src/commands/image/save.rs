@@ -23,7 +23,9 @@ impl Save {
     /// Writes the archive. An output file appears only once it is complete.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         if self.output.is_none() && io::stdout().is_terminal() {
-            return Err(Failure::usage("refusing to write a tar archive to a terminal").fix("write it to a file: cluster image save -o FILE IMAGE"));
+            return Err(
+                Failure::usage("refusing to write a tar archive to a terminal").fix("write it to a file: cluster image save -o FILE IMAGE")
+            );
         }
         let pieces = client.local()?.save_images(pb::SaveImagesRequest { references: self.references }).await?.into_inner();
         let Some(file) = self.output else { return copy(pieces, io::stdout().lock()).await };

@@ -150,6 +150,10 @@ async fn warn_even(client: &Client) {
     let Ok(nodes) = client.all::<NodeView>().await else { return };
     let managers = nodes.iter().filter(|view| view.node.is_manager()).count();
     if managers > 0 && managers.is_multiple_of(2) {
-        print::words(&format!("note: {managers} managers tolerate the loss of {}, the same as a cluster of {}; an odd number is recommended", (managers - 1) / 2, managers - 1));
+        print::words(&format!(
+            "note: {managers} managers tolerate the loss of {}, the same as a cluster of {}; an odd number is recommended",
+            (managers - 1) / 2,
+            managers - 1
+        ));
     }
 }

@@ -47,7 +47,10 @@ impl Trust {
         for (who, folder) in FOLDERS {
             print::words(&format!("{who}: {folder}/HOST:PORT/ca.crt"));
         }
-        print::words(&format!("Save the certificate at these paths for each registry ({}), or run: cluster registry trust --write", registries.join(", ")));
+        print::words(&format!(
+            "Save the certificate at these paths for each registry ({}), or run: cluster registry trust --write",
+            registries.join(", ")
+        ));
         print::data(&found.root_pem)
     }
 }

@@ -67,7 +67,8 @@ impl Define {
 impl Forget {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let (mut routing, version) = get(client).await?;
-        let unknown = || Failure::usage(format!("option set `{}` not found", self.name)).fix("list the option sets: cluster route settings");
+        let unknown =
+            || Failure::usage(format!("option set `{}` not found", self.name)).fix("list the option sets: cluster route settings");
         routing.chains.remove(&self.name).ok_or_else(unknown)?;
         set(client, routing, version).await?;
         print::data(&format!("{}\n", self.name))

@@ -50,6 +50,7 @@ pub(super) async fn preview(
     if previewed.never.is_empty() {
         return Ok(());
     }
-    let failure = Failure::new("E0308", format!("{} cannot be scheduled on any node: {}", spec.name, previewed.never)).exit(Exit::Placement);
+    let failure =
+        Failure::new("E0308", format!("{} cannot be scheduled on any node: {}", spec.name, previewed.never)).exit(Exit::Placement);
     Err(failure.note("Nothing was changed."))
 }

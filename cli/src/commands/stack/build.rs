@@ -19,7 +19,8 @@ pub(super) async fn build(client: &Client, stack: &mut Stack) -> Result<(), Fail
     for service in &mut stack.services {
         let Some(build) = service.build.take() else { continue };
         let name = &mut service.spec.task.container.image;
-        let image: ImageRef = name.parse().map_err(|error| Failure::usage(format!("invalid image for service {}: {error}", service.key)))?;
+        let image: ImageRef =
+            name.parse().map_err(|error| Failure::usage(format!("invalid image for service {}: {error}", service.key)))?;
         let digest = match done.iter().find(|(other, how, _)| other == name && *how == build) {
             Some((.., digest)) => digest.clone(),
             None => {

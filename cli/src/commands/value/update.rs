@@ -67,7 +67,11 @@ impl Update {
 /// Formats the outcome as one line.
 fn said<K: ValueNoun>(view: &ValueView<K>, is_new: bool, services: &[String]) -> String {
     let (noun, name, number) = (K::NOUN, &view.named.name, view.newest());
-    let has = if is_new { format!("{noun} {name} updated to version {number}") } else { format!("{noun} {name} is unchanged at version {number}") };
+    let has = if is_new {
+        format!("{noun} {name} updated to version {number}")
+    } else {
+        format!("{noun} {name} is unchanged at version {number}")
+    };
     let behind: Vec<&str> = view
         .users
         .iter()

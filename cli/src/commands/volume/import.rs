@@ -130,7 +130,8 @@ fn unreadable(file: &Path) -> impl Fn(io::Error) -> Failure {
 fn open(file: &Path) -> Result<Box<dyn Read + Send>, Failure> {
     let from: Box<dyn Read + Send> = if file == Path::new("-") {
         if terminal::is_input() {
-            return Err(Failure::usage("expected a tar archive on standard input").fix("specify a file, or pipe an archive: tar c . | cluster volume import NAME"));
+            return Err(Failure::usage("expected a tar archive on standard input")
+                .fix("specify a file, or pipe an archive: tar c . | cluster volume import NAME"));
         }
         Box::new(io::stdin())
     } else {

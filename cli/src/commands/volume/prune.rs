@@ -36,7 +36,8 @@ impl Prune {
 fn agreed(client: &Client, names: &[String]) -> Result<bool, Failure> {
     if !terminal::is_input() {
         let names = names.join(" ");
-        return Err(Failure::usage("cannot prompt for confirmation because standard input is not a terminal").fix(format!("to remove {names}, run: cluster volume prune --yes")));
+        return Err(Failure::usage("cannot prompt for confirmation because standard input is not a terminal")
+            .fix(format!("to remove {names}, run: cluster volume prune --yes")));
     }
     terminal::agrees(client, &format!("This will delete the data of {}. Continue?", names.join(", ")))
 }

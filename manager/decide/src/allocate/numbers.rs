@@ -20,9 +20,10 @@ pub(super) fn give(draft: &mut Draft<'_>) {
     for node in nodes {
         match free.next() {
             Some(number) => draft.push(Change::Node(node, NodeStep::Number(number))),
-            None => {
-                draft.lack_number(node, format!("cannot join the overlay network: the address pool {} has only {last} node addresses", pool.pool))
-            }
+            None => draft.lack_number(
+                node,
+                format!("cannot join the overlay network: the address pool {} has only {last} node addresses", pool.pool),
+            ),
         }
     }
 }

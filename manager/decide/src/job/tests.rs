@@ -138,7 +138,10 @@ fn a_run_whose_tasks_fail_for_good_has_failed_and_the_next_one_counts_anew() {
     bed.update(id, |spec| spec.task.force_update += 1);
     bed.settle();
     assert_eq!((status(&bed).iteration, tasks(&bed, 2)), (2, 6));
-    assert!(bed.view().tasks_of_service(id).filter(|task| task.iteration == 2).any(|task| task.failures == 0), "each run counts its own failures");
+    assert!(
+        bed.view().tasks_of_service(id).filter(|task| task.iteration == 2).any(|task| task.failures == 0),
+        "each run counts its own failures"
+    );
     assert_eq!(status(&bed).runs[0].outcome, "failed");
 }
 

@@ -92,7 +92,11 @@ fn a_node_whose_session_broke_has_the_grace_from_when_it_was_last_heard() {
 #[test]
 fn a_ready_node_whose_session_is_just_gone_has_the_grace_before_it() {
     assert_eq!(without_session(5_000, 1_000, 60_000), Some((NodeState::Disconnected, 60_000)));
-    assert_eq!(without_session(500, 1_000, 60_000), Some((NodeState::Disconnected, 60_000)), "the node was ready before this leader was elected");
+    assert_eq!(
+        without_session(500, 1_000, 60_000),
+        Some((NodeState::Disconnected, 60_000)),
+        "the node was ready before this leader was elected"
+    );
 }
 
 #[test]

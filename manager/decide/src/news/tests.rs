@@ -34,7 +34,10 @@ fn a_service_is_told_from_its_creation_to_its_end() {
     let mut bed = begun(1);
     let web = bed.create(1, spec("web", 1));
     bed.settle();
-    assert_eq!(lines(&mut bed), ["service web created: 1 task of web:1", "task web.1 was assigned to node-1", "task web.1 is running on node-1"]);
+    assert_eq!(
+        lines(&mut bed),
+        ["service web created: 1 task of web:1", "task web.1 was assigned to node-1", "task web.1 is running on node-1"]
+    );
     bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: 2 });
     bed.settle();
     let scaled = ["service web updated: 1 task -> 2 tasks", "task web.2 was assigned to node-1", "task web.2 is running on node-1"];

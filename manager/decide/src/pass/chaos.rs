@@ -326,7 +326,10 @@ fn at_the_end(bed: &mut Testbed) {
 /// Returns whether an update is stuck waiting for capacity, and so may have left old and new tasks
 /// side by side.
 fn is_held(service: &Service) -> bool {
-    service.update.as_ref().is_some_and(|update| !update.state.is_completed() || update.message.contains("are not running the target version"))
+    service
+        .update
+        .as_ref()
+        .is_some_and(|update| !update.state.is_completed() || update.message.contains("are not running the target version"))
 }
 
 proptest! {

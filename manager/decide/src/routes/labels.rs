@@ -53,7 +53,10 @@ pub fn honour(view: &View, spec: &mut ServiceSpec, stack: Option<&[ServiceSpec]>
     let (siblings, strangers): (Vec<_>, Vec<_>) = others.partition(|other| is_sibling(other));
     let siblings = stack.map_or(siblings, |stack| stack.iter().collect());
     if let Some(proxy) = siblings.iter().chain(&strangers).chain([&&*spec]).find(|other| super::takes_port(other).is_some()) {
-        let note = format!("the traefik labels of {} were not converted to routes, because service {} publishes port 80 or 443", spec.name, proxy.name);
+        let note = format!(
+            "the traefik labels of {} were not converted to routes, because service {} publishes port 80 or 443",
+            spec.name, proxy.name
+        );
         return (vec![note], Vec::new());
     }
     let Read { routes, notes, problems } = read(spec, &siblings, super::routing(view));
@@ -114,8 +117,10 @@ impl Reader<'_> {
         let (sheet, key) = (self.sheet, |rest: &str| format!("http.routers.{name}.{rest}"));
         let service = sheet.get(&key("service"));
         if let Some(own) = service.filter(|service| service.ends_with("@internal") && *service != NOBODY) {
-            self.read.notes.push(format!("router {name} is ignored: it points to Traefik's built-in service \
-             {own}, which does not exist here; see `cluster route ls`"));
+            self.read.notes.push(format!(
+                "router {name} is ignored: it points to Traefik's built-in service \
+             {own}, which does not exist here; see `cluster route ls`"
+            ));
             return Ok(());
         }
         let text = sheet.get(&key("rule")).ok_or("has no rule: add one, such as rule=Host(`example.com`)")?;
@@ -209,8 +214,10 @@ impl Reader<'_> {
         let name = match (named.map(|name| bare(name).to_lowercase()), all.as_slice()) {
             (Some(name), _) if all.contains(&name) || (all.is_empty() && self.spec.name.ends_with(&name)) => name,
             (Some(name), _) => {
-                return Err(format!("points to `{name}`, which these labels do not define: put the \
-                 router's labels on the service that handles the requests"));
+                return Err(format!(
+                    "points to `{name}`, which these labels do not define: put the \
+                 router's labels on the service that handles the requests"
+                ));
             }
             (None, [] | [_]) => all.concat(),
             (None, _) => return Err(format!("could point to {}: choose one with service=", all.join(" or "))),

@@ -42,7 +42,9 @@ fn tied(fleet: &Fleet, demand: &Demand, refusal: impl Fn(usize) -> Option<Refusa
     };
     Some(match fleet.find(*node).map(refusal) {
         Some(Some(refusal @ Refusal::NotReady(_))) => format!("volume {volume} is on {place}, which {refusal}"),
-        Some(refusal) => format!("volume {volume} is on {place}, which {}; to move it, run `cluster volume move {volume} --to NODE`", refusal?),
+        Some(refusal) => {
+            format!("volume {volume} is on {place}, which {}; to move it, run `cluster volume move {volume} --to NODE`", refusal?)
+        }
         None => format!("volume {volume} is on a node that was removed; to discard its data, run `cluster volume rm --force {volume}`"),
     })
 }
@@ -89,8 +91,11 @@ mod tests {
         Arc::make_mut(&mut fleet.rooms[1].node).status.state = NodeState::Down;
         let demand = Demand { reservation: Reservation { nano_cpus: 9_000_000_000, memory: 0 }, ..Demand::default() };
         let text = refusals(&fleet, &demand, &Standing::none(&fleet), &Lacks::new());
-        assert_eq!(text, "no suitable node: node-1 has insufficient CPU (9 requested, 4 free); node-2 \
-         is down; node-3 has insufficient CPU (9 requested, 4 free)");
+        assert_eq!(
+            text,
+            "no suitable node: node-1 has insufficient CPU (9 requested, 4 free); node-2 \
+         is down; node-3 has insufficient CPU (9 requested, 4 free)"
+        );
     }
 
     #[test]

@@ -80,8 +80,11 @@ mod tests {
     #[test]
     fn what_no_node_has_is_named_with_amounts() {
         let text = never(2, 1, |spec| spec.task.reservation.nano_cpus = 9_000_000_000).unwrap();
-        assert_eq!(text, "no node could run a task even if the cluster were empty: node-1 has insufficient CPU (9 \
-         requested, 4 free); node-2 has insufficient CPU (9 requested, 4 free)");
+        assert_eq!(
+            text,
+            "no node could run a task even if the cluster were empty: node-1 has insufficient CPU (9 \
+         requested, 4 free); node-2 has insufficient CPU (9 requested, 4 free)"
+        );
         let text = never(1, 1, |spec| spec.task.generic.extend([("gpu".to_owned(), 1)])).unwrap();
         assert_eq!(text, "no node could run a task even if the cluster were empty: node-1 has insufficient gpu (1 requested, 0 free)");
         let zone = |spec: &mut ServiceSpec| spec.task.placement.constraints.push("node.labels.zone==a".parse().unwrap());

@@ -153,7 +153,9 @@ fn what_cannot_be_is_told_with_its_name_and_nothing_is_planned() {
     wish.services[2].spec.task.container.image = "NOT AN IMAGE".to_owned();
     let problems = plan(&state.view(), &wish, &Author::default(), 1).unwrap_err();
     let told: Vec<String> = problems.iter().map(ToString::to_string).collect();
-    for (said, part) in told.iter().zip(["does not belong to this stack", "network elsewhere does not exist", "shop-api.task.container.image"]) {
+    for (said, part) in
+        told.iter().zip(["does not belong to this stack", "network elsewhere does not exist", "shop-api.task.container.image"])
+    {
         assert!(said.contains(part), "{told:?}");
     }
     assert_eq!(told.len(), 3);

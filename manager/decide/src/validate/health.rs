@@ -28,7 +28,9 @@ fn spec(problems: &mut Problems, spec: &HealthSpec) {
     match &spec.test {
         HealthTest::Inherit | HealthTest::None => {}
         HealthTest::Cmd(command) if command.first().is_none_or(String::is_empty) => problems.add("test", "a command is required"),
-        HealthTest::CmdShell(line) if line.trim().is_empty() => problems.add("test", "must not be empty: specify a command, or remove the check"),
+        HealthTest::CmdShell(line) if line.trim().is_empty() => {
+            problems.add("test", "must not be empty: specify a command, or remove the check")
+        }
         HealthTest::Cmd(words) if words.iter().any(|word| words::has_nul(word)) => problems.add("test", NUL),
         HealthTest::CmdShell(line) if words::has_nul(line) => problems.add("test", NUL),
         HealthTest::Cmd(_) | HealthTest::CmdShell(_) => {}

@@ -42,7 +42,10 @@ pub(super) fn check(problems: &mut Problems, container: &ContainerSpec) {
         problems.add("labels", format!("{DOCKER_ACCESS} cannot be {}: use none, read or full", Words(access)));
     }
     if isolation.has(Shared::Uts) && (container.hostname.is_some() || container.domain.is_some()) {
-        problems.add("hostname", "a hostname or domain cannot be set when the container shares the host's UTS namespace: remove one of the settings");
+        problems.add(
+            "hostname",
+            "a hostname or domain cannot be set when the container shares the host's UTS namespace: remove one of the settings",
+        );
     }
 }
 

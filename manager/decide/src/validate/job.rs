@@ -18,8 +18,7 @@ pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
             }
         }
         ServiceMode::Global | ServiceMode::GlobalJob if spec.task.placement.max_per_node > 0 => {
-            problems
-                .add("task.placement.max_per_node", "does not apply to a global service, which has one task per node: remove it");
+            problems.add("task.placement.max_per_node", "does not apply to a global service, which has one task per node: remove it");
         }
         ServiceMode::Global | ServiceMode::GlobalJob => {}
     }
@@ -35,8 +34,10 @@ fn at_most(problems: &mut Problems, field: &str, number: u64) {
 fn schedule(problems: &mut Problems, spec: &ServiceSpec) {
     let Some(schedule) = &spec.schedule else { return };
     if !spec.mode.is_job() {
-        problems
-            .add("schedule", format!("only jobs can have a schedule, but this is a {} service: use replicated-job or global-job", spec.mode.word()));
+        problems.add(
+            "schedule",
+            format!("only jobs can have a schedule, but this is a {} service: use replicated-job or global-job", spec.mode.word()),
+        );
     }
     if let Err(error) = Clock::new(schedule) {
         let field = match error {

@@ -23,7 +23,10 @@ pub(super) fn check(problems: &mut Problems, spec: &NetworkSpec) {
         problems.add("labels", format!("the total size is {bytes} bytes: the limit is {} bytes", limits::SPEC_BYTES));
     }
     if let Some(subnet) = spec.subnet.filter(|subnet| !PREFIXES.contains(&subnet.prefix())) {
-        problems.add("subnet", format!("{subnet} is too large or too small: use a prefix length from {} to {}", PREFIXES.start(), PREFIXES.end()));
+        problems.add(
+            "subnet",
+            format!("{subnet} is too large or too small: use a prefix length from {} to {}", PREFIXES.start(), PREFIXES.end()),
+        );
     }
 }
 
@@ -38,7 +41,10 @@ pub(super) fn attachments(problems: &mut Problems, task: &TaskSpec) {
     if let NetworkMode::Service(other) = &task.network {
         name(problems, "network", other);
         if !task.container.dns.is_empty() {
-            problems.add("container.dns", "the container uses the DNS servers of the service whose network it shares: set them on that service");
+            problems.add(
+                "container.dns",
+                "the container uses the DNS servers of the service whose network it shares: set them on that service",
+            );
         }
     }
     if let Some(reason) = other.filter(|_| !task.networks.is_empty()) {

@@ -10,7 +10,9 @@ use super::Problems;
 pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
     let network = match &spec.task.network {
         NetworkMode::Default => None,
-        NetworkMode::Host => Some("cannot be combined with host networking, where the container listens on the host directly: remove `ports`"),
+        NetworkMode::Host => {
+            Some("cannot be combined with host networking, where the container listens on the host directly: remove `ports`")
+        }
         NetworkMode::None => Some("cannot be combined with the network mode none: remove `ports`, or change the mode"),
         NetworkMode::Service(_) => Some("the container shares another service's network: publish the ports on that service"),
     };

@@ -16,8 +16,11 @@ pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
         rollback(problems, &spec.rollback);
     });
     if spec.routes.is_empty() && (spec.update.judge.is_some() || spec.update.canary_share.is_some()) {
-        problems.add("update.judge", "canary analysis and traffic shares need a route, and the service has \
-         none: add a route, or remove --judge and the canary share");
+        problems.add(
+            "update.judge",
+            "canary analysis and traffic shares need a route, and the service has \
+         none: add a route, or remove --judge and the canary share",
+        );
     }
     if spec.mode.is_job() && spec.update.canary > 0 {
         problems.add("update.canary", "does not apply to a job, which has no rolling updates: remove it");

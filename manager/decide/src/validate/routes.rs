@@ -30,7 +30,10 @@ pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
         problems.add("routes", "the service must be attached to a cluster network: attach it to one, or remove `routes`");
     }
     if spec.routes.iter().map(|route| route.to_string().len()).sum::<usize>() > TEXTS {
-        return problems.add("routes", format!("the total size exceeds {TEXTS} bytes: move shared options to a named set with `cluster route define`"));
+        return problems.add(
+            "routes",
+            format!("the total size exceeds {TEXTS} bytes: move shared options to a named set with `cluster route define`"),
+        );
     }
     let mut taken = BTreeSet::new();
     for (place, route) in spec.routes.iter().enumerate() {
@@ -53,7 +56,9 @@ fn sound(route: &Route) -> Result<(), String> {
     route.rule.iter().try_for_each(|rule| rule.parse::<Rule>()?.compile(&pattern).map(drop))?;
     route.chain.0.iter().try_for_each(middleware)?;
     // Nodes receive the route as text, so it must survive a round trip.
-    ensure(route.to_string().parse().as_ref() == Ok(route), || "an option value is empty or contains a character that is not allowed there".to_owned())
+    ensure(route.to_string().parse().as_ref() == Ok(route), || {
+        "an option value is empty or contains a character that is not allowed there".to_owned()
+    })
 }
 
 fn middleware(middleware: &Middleware) -> Result<(), String> {
@@ -84,7 +89,9 @@ fn path(path: &str) -> Result<(), String> {
 }
 
 fn visible(text: &str) -> Result<(), String> {
-    ensure(text.bytes().all(|byte| byte.is_ascii_graphic()), || format!("{} contains a character that must be percent-encoded", Words(text)))
+    ensure(text.bytes().all(|byte| byte.is_ascii_graphic()), || {
+        format!("{} contains a character that must be percent-encoded", Words(text))
+    })
 }
 
 fn token(name: &str) -> Result<(), String> {
@@ -100,7 +107,9 @@ fn header(name: &str, value: &str) -> Result<(), String> {
 
 fn pattern(text: &str) -> Result<(), String> {
     let built = regex::RegexBuilder::new(text).size_limit(PATTERN_BYTES).build();
-    built.map(drop).map_err(|error| format!("{} is not a valid regular expression: {}", Words(text), error.to_string().lines().last().unwrap_or_default()))
+    built.map(drop).map_err(|error| {
+        format!("{} is not a valid regular expression: {}", Words(text), error.to_string().lines().last().unwrap_or_default())
+    })
 }
 
 fn user(line: &str) -> Result<(), String> {
@@ -111,8 +120,11 @@ fn user(line: &str) -> Result<(), String> {
         _ => hash.starts_with("{SHA}"),
     };
     ensure(is_hash, || {
-        format!("the password of {} is not a supported hash: generate the line with \
-         `htpasswd -nB NAME`, and write $ as $$ in a compose file", Words(name))
+        format!(
+            "the password of {} is not a supported hash: generate the line with \
+         `htpasswd -nB NAME`, and write $ as $$ in a compose file",
+            Words(name)
+        )
     })
 }
 
@@ -167,8 +179,13 @@ pub(super) fn in_cluster(problems: &mut Problems, view: &View, spec: &ServiceSpe
     } else if !spec.routes.is_empty()
         && let Some(other) = view.services().find(|other| Some(other.id) != own && takes_port(&other.spec).is_some())
     {
-        problems
-            .add("routes", format!("routes need ports 80 and 443, but service {} publishes one of them: give that service a route instead", other.spec.name));
+        problems.add(
+            "routes",
+            format!(
+                "routes need ports 80 and 443, but service {} publishes one of them: give that service a route instead",
+                other.spec.name
+            ),
+        );
     }
 }
 

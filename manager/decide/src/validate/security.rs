@@ -39,7 +39,8 @@ pub(super) fn check(problems: &mut Problems, task: &TaskSpec) {
         }
     }
     if let Some(signal) = container.stop_signal.as_ref().filter(|signal| !is_signal(signal)) {
-        problems.add("stop_signal", format!("{} is not a valid signal: use a name such as SIGTERM, or a number from 1 to 64", Words(signal)));
+        problems
+            .add("stop_signal", format!("{} is not a valid signal: use a name such as SIGTERM, or a number from 1 to 64", Words(signal)));
     }
 }
 

@@ -67,7 +67,11 @@ fn in_the_way(view: &View, network: &Network, address: Ipv4Addr, own: Option<Ser
     let mut holders = view.addresses_within(block);
     if let Some(BlockOwner::Node(_)) = network.blocks.get(&number) {
         return holders.next().map(|_| {
-            format!("{address} is in a range used for tasks, {} to {}: choose an address outside that range", block.base(), block.range().end())
+            format!(
+                "{address} is in a range used for tasks, {} to {}: choose an address outside that range",
+                block.base(),
+                block.range().end()
+            )
         });
     }
     match holders.find(|(has, _)| *has == address)?.1 {

@@ -58,7 +58,10 @@ pub(super) fn names(problems: &mut Problems, spec: &ServiceSpec) {
     for (place, mount) in spec.task.container.mounts.iter().enumerate().filter(|_| !spec.mode.is_global()) {
         let MountKind::Volume(volume) = &mount.kind else { continue };
         if template::names_node(&volume.name) {
-            let reason = format!("{} must not depend on the node, because the volume determines the replica's node: use {{{{.Task.Slot}}}}", Words(&volume.name));
+            let reason = format!(
+                "{} must not depend on the node, because the volume determines the replica's node: use {{{{.Task.Slot}}}}",
+                Words(&volume.name)
+            );
             problems.add(&format!("task.container.mounts[{place}].name"), reason);
         }
     }

@@ -48,7 +48,9 @@ impl Raft {
             return Err(ProposeError::TooLarge { size, limit });
         }
         if *self.inner.log.full().borrow() {
-            return Err(ProposeError::Unavailable("this manager's disk is full; free some space, and writes will resume automatically".into()));
+            return Err(ProposeError::Unavailable(
+                "this manager's disk is full; free some space, and writes will resume automatically".into(),
+            ));
         }
         let deadline = Instant::now() + self.inner.config.timing.propose;
         let mut tried = false;

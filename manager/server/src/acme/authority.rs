@@ -70,7 +70,8 @@ pub(super) async fn account(core: &Core, issuer: &Issuer) -> Result<Account, Fai
     let turn = if issuer.account.is_none() { Some(core.enrolments.lock().await) } else { None };
     let view = core.raft.view();
     let is_same = |now: &Issuer| now.directory == issuer.directory;
-    let issuer = certificates::issuers(&view).into_iter().find(is_same).ok_or_else(|| Failed::passing("the certificate issuer was changed"))?;
+    let issuer =
+        certificates::issuers(&view).into_iter().find(is_same).ok_or_else(|| Failed::passing("the certificate issuer was changed"))?;
     if let Some(account) = &issuer.account {
         drop(turn);
         return Ok(builder.from_credentials(serde_json::from_slice(account.bytes()).map_err(Failed::passing)?).await?);

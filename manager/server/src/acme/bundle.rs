@@ -29,7 +29,8 @@ pub(crate) fn read(chain: &str, key: &str, now: Timestamp) -> Result<Issued, Str
     let chain: Vec<_> = CertificateDer::pem_slice_iter(&bundle).collect::<Result<_, _>>().map_err(|_| "it is not valid PEM")?;
     let first = chain.first().ok_or("it has no BEGIN CERTIFICATE block")?;
     let (_, leaf) = x509_parser::parse_x509_certificate(first).map_err(|error| format!("it cannot be parsed: {error}"))?;
-    let key = PrivateKeyDer::from_pem_slice(&bundle).map_err(|_| "there is no private key in PEM format, or the key is password-protected")?;
+    let key =
+        PrivateKeyDer::from_pem_slice(&bundle).map_err(|_| "there is no private key in PEM format, or the key is password-protected")?;
     let paired = CertifiedKey::from_der(chain.clone(), key, &rustls::crypto::aws_lc_rs::default_provider());
     paired.map_err(|error| format!("the key does not match the first certificate in the chain, or is too weak ({error})"))?;
     let (life, names) = (leaf.validity(), names(&leaf));

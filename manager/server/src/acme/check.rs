@@ -21,7 +21,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const PRIVATE: [&str; 8] = ["localhost", "local", "internal", "lan", "test", "example", "invalid", "arpa"];
 const REDIRECTS: usize = 10;
 const SKIP_HINT: &str = "if the name is correct, skip this check with the --no-check flag of `cluster certificate issuer set`";
-const ALTERNATIVES_HINT: &str = "import a certificate with `cluster certificate import`, or configure another ACME server with `cluster certificate issuer set`";
+const ALTERNATIVES_HINT: &str =
+    "import a certificate with `cluster certificate import`, or configure another ACME server with `cluster certificate issuer set`";
 
 /// Checks that an order can succeed, and returns the reason if it cannot. For a renewal, one
 /// correct address is enough, so that a host that is down does not cause a certificate to expire.
@@ -76,7 +77,9 @@ fn verdict(name: &str, findings: &[(IpAddr, Finding)], is_renewal: bool) -> Resu
     findings.iter().try_for_each(|(address, finding)| match finding {
         Finding::Ours | Finding::Unknown => Ok(()),
         Finding::Foreign => Err(format!("{name} resolves to {address}, which is not a host of this cluster; {SKIP_HINT}")),
-        Finding::Private => Err(format!("{name} resolves to {address}, which Let's Encrypt cannot reach: {ALTERNATIVES_HINT}; {SKIP_HINT}")),
+        Finding::Private => {
+            Err(format!("{name} resolves to {address}, which Let's Encrypt cannot reach: {ALTERNATIVES_HINT}; {SKIP_HINT}"))
+        }
     })
 }
 

@@ -54,7 +54,8 @@ impl Case<'_> {
             return Err(refusal(account.order(kept.url).await?).await);
         }
         let chain = order.certificate().await?.unwrap_or_default();
-        self.accept(&chain, &key, issuer).map_err(|why| Failed::refused(format!("the certificate from the ACME server is not usable: {why}")))
+        self.accept(&chain, &key, issuer)
+            .map_err(|why| Failed::refused(format!("the certificate from the ACME server is not usable: {why}")))
     }
 
     async fn place(&mut self, account: &Account, issuer: &Issuer) -> Result<(Order, Kept), Failed> {
@@ -84,7 +85,8 @@ impl Case<'_> {
         let mut told = Ok(());
         if let Some(mut open) = authorizations.next().await.transpose()?.filter(|it| it.status == AuthorizationStatus::Pending) {
             let offered = open.challenge(kind(proof));
-            let mut challenge = offered.ok_or_else(|| Failed::refused(format!("the ACME server does not offer the {} challenge", proof.word())))?;
+            let mut challenge =
+                offered.ok_or_else(|| Failed::refused(format!("the ACME server does not offer the {} challenge", proof.word())))?;
             let answer = challenge.key_authorization();
             match issuer.dns_program.as_deref().filter(|_| proof == Proof::Dns) {
                 Some(program) => {

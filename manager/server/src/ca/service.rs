@@ -96,8 +96,10 @@ async fn issue(core: &Core, request: pb::IssueRequest, from: Option<IpAddr>) -> 
     let role = admitted(core, &view, &request.token, &request.advertise_address)?;
     let node = new_node(id, role, &request)?;
     if !node.knows(view.format()) {
-        let message =
-            format!("this host runs version {} of cluster, which does not support all features that this cluster uses", node.description.version);
+        let message = format!(
+            "this host runs version {} of cluster, which does not support all features that this cluster uses",
+            node.description.version
+        );
         return Err(
             ApiError::precondition(message).hint("install the same version as the managers; `cluster version` on a manager shows it")
         );

@@ -29,7 +29,9 @@ pub(super) async fn renew(core: &Core, key: Key, by: &By, request: pb::RenewCert
     let mut certificate = known.content.certificate().cloned().unwrap_or_default();
     if let Some(issued) = &mut certificate.issued {
         let hint = format!("import a new certificate, or remove this one to have one ordered: cluster certificate rm '{}'", known.name);
-        let renewal = issued.renewal.as_mut().ok_or_else(|| ApiError::precondition(format!("the certificate for {} was imported and cannot be renewed", known.name)).hint(hint))?;
+        let renewal = issued.renewal.as_mut().ok_or_else(|| {
+            ApiError::precondition(format!("the certificate for {} was imported and cannot be renewed", known.name)).hint(hint)
+        })?;
         (renewal.at, renewal.ask_at) = (now, renewal.ask_at.map(|at| at.max(now)));
     }
     certificate.setback.iter_mut().for_each(|setback| setback.retry_at = now);
@@ -51,7 +53,12 @@ pub(super) async fn set_issuer(core: &Core, key: Key, by: &By, request: pb::SetI
     issuer.binding = issuer.binding.map(|(id, _)| (id, request.binding_key.into()));
     issuer.directory.parse::<http::Uri>().map_err(|error| FieldError::new("directory", error.to_string()))?;
     named::sound(validate::content(issuer.name(), &Content::Issuer(issuer.clone().into())))?;
-    let warnings = acme::reach(&issuer).await.err().map(|why| format!("the leader cannot currently reach the ACME server: {why}")).into_iter().collect();
+    let warnings = acme::reach(&issuer)
+        .await
+        .err()
+        .map(|why| format!("the leader cannot currently reach the ACME server: {why}"))
+        .into_iter()
+        .collect();
     let view = core.read_current().await?;
     let same = certificates::issuers(&view).into_iter().find(|old| (&old.directory, &old.email) == (&issuer.directory, &issuer.email));
     issuer.account = same.and_then(|old| old.account);

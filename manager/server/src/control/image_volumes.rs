@@ -19,7 +19,10 @@ pub(super) async fn inspect(core: &Core, wish: &mut Wish, unbuilt: &BTreeSet<Str
         service.image_volumes = inspected.get(&service.spec.task.container.image).and_then(|paths| paths.clone().ok());
     }
     let warning = |(image, paths): (String, Result<_, String>)| {
-        Some(format!("failed to inspect image {image} ({}): if it declares a new VOLUME, its data is lost whenever a container is replaced", paths.err()?))
+        Some(format!(
+            "failed to inspect image {image} ({}): if it declares a new VOLUME, its data is lost whenever a container is replaced",
+            paths.err()?
+        ))
     };
     inspected.into_iter().filter_map(warning).collect()
 }

@@ -32,7 +32,9 @@ fn routed(view: &View, of: &[Followed], text: &str) -> Result<Vec<String>, ApiEr
     let services = of.iter().filter(|of| of.place.is_none()).filter_map(|of| view.service(of.service));
     let names: Vec<String> = services.filter(|service| !service.spec.routes.is_empty()).map(|service| service.spec.name.clone()).collect();
     if names.is_empty() {
-        return Err(ApiError::precondition(format!("{text} is not a service or stack with a route")).hint("list the routes: cluster route ls"));
+        return Err(
+            ApiError::precondition(format!("{text} is not a service or stack with a route")).hint("list the routes: cluster route ls")
+        );
     }
     Ok(names)
 }

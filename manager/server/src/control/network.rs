@@ -75,7 +75,9 @@ pub(super) async fn remove(core: &Core, key: Key, request: pb::RemoveNetworkRequ
     // that case.
     let removed = core.propose(key, vec![Change::Remove { key: ObjectKey::Network(id), expect: None }]).await;
     removed.map_err(|error| match error.code.as_str() {
-        code::PRECONDITION if network.loans().next().is_some() => error.hint("stop the containers on that node, or use `docker network disconnect`"),
+        code::PRECONDITION if network.loans().next().is_some() => {
+            error.hint("stop the containers on that node, or use `docker network disconnect`")
+        }
         code::PRECONDITION => error.hint("try again once the tasks that use it have stopped; see `cluster service ps`"),
         _ => error,
     })?;

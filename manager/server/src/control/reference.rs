@@ -143,7 +143,8 @@ impl<'a> Reference<'a> {
             [one] => Ok(one),
             several => {
                 let candidates: Vec<String> = several.iter().map(|one| name(one)).collect();
-                let message = format!("`{}` is ambiguous because it matches several {}s: {}", self.shown(), self.noun, candidates.join(", "));
+                let message =
+                    format!("`{}` is ambiguous because it matches several {}s: {}", self.shown(), self.noun, candidates.join(", "));
                 Err(ApiError::new(Kind::Invalid, code::AMBIGUOUS, message).hint("use a longer id prefix"))
             }
         }

@@ -24,9 +24,8 @@ pub(super) async fn set(core: &Core, key: Key, by: &By, request: pb::SetRoutingR
     }
     let goes = |name: &&str| routes::routing(&view).chains.contains_key(*name) && !routing.chains.contains_key(*name);
     if let Some((service, name)) = routes::all(&view).find_map(|(service, route)| Some((service, route.chain.uses().find(goes)?))) {
-        return Err(
-            ApiError::precondition(format!("a route of service {} uses `{name}`", service.spec.name)).hint("remove it from that route first")
-        );
+        return Err(ApiError::precondition(format!("a route of service {} uses `{name}`", service.spec.name))
+            .hint("remove it from that route first"));
     }
     let content = Content::Routing(routing);
     named::sound(validate::content(Routing::NAME, &content))?;

@@ -32,8 +32,10 @@ const COMING: Duration = Duration::from_secs(1);
 pub(super) async fn by_leader(control: &ControlService, caller: Caller, id: &str, errand: pb::Errand) -> Result<pb::Reached, Status> {
     let core = &control.core;
     let view = core.raft.view();
-    let own =
-        view.node(core.node).and_then(|node| node.manager.as_ref()).ok_or_else(|| Status::unavailable("this manager is not a raft member yet"))?;
+    let own = view
+        .node(core.node)
+        .and_then(|node| node.manager.as_ref())
+        .ok_or_else(|| Status::unavailable("this manager is not a raft member yet"))?;
     let request = pb::SummonRequest { request_id: id.to_owned(), manager: own.address.to_string(), errand: Some(errand) };
     let mut request = Request::new(request);
     request.extensions_mut().insert(caller);
@@ -104,7 +106,8 @@ fn container<'v>(view: &'v View, by: &By, text: &str) -> Result<(&'v Node, pb::R
     view.spec_of(task).map_or(Ok(()), |spec| by.may_touch(spec))?;
     let service = view.service(task.service).map(|service| service.spec.name.clone()).unwrap_or_default();
     let name = task.name(&service);
-    let node = task.node.and_then(|node| view.node(node)).ok_or_else(|| ApiError::precondition(format!("{name} is not assigned to a node")))?;
+    let node =
+        task.node.and_then(|node| view.node(node)).ok_or_else(|| ApiError::precondition(format!("{name} is not assigned to a node")))?;
     let hostname = node.description.hostname.clone();
     let container = view.spec_of(task).map(|spec| &spec.task.container);
     let reached = pb::Reached {
@@ -143,6 +146,7 @@ fn running<'v>(view: &'v View, text: &str) -> Result<&'v Task, ApiError> {
         }
     };
     let service = text.split('.').next().unwrap_or(text);
-    let missing = || ApiError::precondition(format!("{text} has no running container")).hint(format!("see why: cluster service ps {service}"));
+    let missing =
+        || ApiError::precondition(format!("{text} has no running container")).hint(format!("see why: cluster service ps {service}"));
     found.map(|task| &**task).ok_or_else(missing)
 }

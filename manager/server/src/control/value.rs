@@ -91,7 +91,8 @@ fn in_use(kind: ValueKind, name: &str, users: &[&str]) -> ApiError {
     let noun = kind.noun();
     let message = format!("{noun} `{name}` is used by {}", users.join(", "));
     let first = users.first().copied().unwrap_or_default();
-    ApiError::new(Kind::Precondition, code::PRECONDITION, message).hint(format!("remove it from the service first: cluster service update --{noun}-rm {name} {first}"))
+    ApiError::new(Kind::Precondition, code::PRECONDITION, message)
+        .hint(format!("remove it from the service first: cluster service update --{noun}-rm {name} {first}"))
 }
 
 /// Lists all secrets or configs by name, or the one that the request refers to, with the services

@@ -109,7 +109,8 @@ pub(super) async fn find(core: &Core, errand: &mut pb::Errand) -> Result<String,
 async fn settle(core: &Core, view: &View, volume: NamedId) -> Result<NodeId, ApiError> {
     let tasks = |node: &Node| view.loads().find(|(id, _)| *id == node.id).map_or(0, |(_, load)| load.tasks);
     let least = view.nodes().filter(|node| node.takes_tasks()).min_by_key(|node| (tasks(node), node.id));
-    let node = least.ok_or_else(|| ApiError::precondition("no node is available for the volume").hint("check the nodes: cluster node ls"))?.id;
+    let node =
+        least.ok_or_else(|| ApiError::precondition("no node is available for the volume").hint("check the nodes: cluster node ls"))?.id;
     core.propose(Key::random(), vec![Change::Named(volume, NamedStep::Place(node))]).await?;
     Ok(node)
 }
@@ -117,7 +118,8 @@ async fn settle(core: &Core, view: &View, volume: NamedId) -> Result<NodeId, Api
 /// Fails if the volume is being moved to another node.
 fn rests(named: &Named) -> Result<(), ApiError> {
     let moves = matches!(&named.content, Content::Volume(volume) if volume.moving.is_some());
-    let moving = || ApiError::precondition(format!("volume `{}` is being moved to another node", named.name)).hint("wait for the move to finish");
+    let moving =
+        || ApiError::precondition(format!("volume `{}` is being moved to another node", named.name)).hint("wait for the move to finish");
     if moves { Err(moving()) } else { Ok(()) }
 }
 
@@ -134,8 +136,9 @@ fn in_use(view: &View, named: &Named, task: &Task) -> ApiError {
                 named.name
             ))
         }
-        None => error
-            .hint(format!("stop the service first with `cluster service scale {service}=0`, or remove it with `cluster service rm {service}`")),
+        None => error.hint(format!(
+            "stop the service first with `cluster service scale {service}=0`, or remove it with `cluster service rm {service}`"
+        )),
     }
 }
 

@@ -31,7 +31,9 @@ async fn until_voters(bed: &Bed, count: usize) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waiting).await.unwrap_or_else(|_| panic!("timed out waiting for {count} voters: {:?}", bed.manager.raft().membership()));
+    tokio::time::timeout(PATIENCE, waiting)
+        .await
+        .unwrap_or_else(|_| panic!("timed out waiting for {count} voters: {:?}", bed.manager.raft().membership()));
 }
 
 pub(crate) fn role(name: &str, role: pb::Role) -> pb::UpdateNodeRequest {

@@ -194,7 +194,11 @@ async fn a_certificate_that_has_ended_is_renewed_when_it_was_the_nodes_last_one(
     let agent = Agent::start("w1", "n", bed.channel(&new));
     bed.until("the new one is known", async || bed.view().node(new.identity().node).unwrap().status.certified == new.identity().end())
         .await;
-    assert_eq!(bed.renew(&old).await.unwrap_err().code(), Code::PermissionDenied, "the old certificate may be a copy, because the node has a newer one");
+    assert_eq!(
+        bed.renew(&old).await.unwrap_err().code(),
+        Code::PermissionDenied,
+        "the old certificate may be a copy, because the node has a newer one"
+    );
     drop(agent);
     until_ended(&new).await;
     assert!(bed.renew(&new).await.is_ok());

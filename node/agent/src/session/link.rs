@@ -77,7 +77,9 @@ impl<'a> Link<'a> {
         let (stop, patience) = (agent.stop.clone(), agent.book.patience(manager));
         let session = async {
             let opening = Self::open(agent, manager);
-            let link = timeout(patience, opening).await.map_err(|_| End::Lost(format!("timed out opening a session after {} ms", patience.as_millis())))?;
+            let link = timeout(patience, opening)
+                .await
+                .map_err(|_| End::Lost(format!("timed out opening a session after {} ms", patience.as_millis())))?;
             let mut link = link?;
             let farewell = link.agent.farewell.clone();
             match farewell.run_until_cancelled(link.serve()).await {

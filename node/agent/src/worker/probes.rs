@@ -52,7 +52,8 @@ impl Worker {
 async fn run(runtime: Arc<dyn Runtime>, permits: Permits, task: TaskId, check: Check, time: Duration) -> Verdict {
     let _permit = permits.probes().acquire().await;
     let probe = tokio::time::timeout(time.saturating_add(SLACK), caught(runtime.probe(task, check)));
-    let outcome = probe.await.unwrap_or_else(|_| Err(RuntimeError::Failed("timed out waiting for the runtime to finish the probe".to_owned())));
+    let outcome =
+        probe.await.unwrap_or_else(|_| Err(RuntimeError::Failed("timed out waiting for the runtime to finish the probe".to_owned())));
     if let Err(error) = &outcome {
         tracing::warn!(%task, %error, "failed to probe the container");
     }

@@ -97,7 +97,9 @@ async fn save(answer: &mut Response, path: &Path, silence: Duration) -> Result<S
     let mut file = File::create(path).map_err(|error| error.to_string())?;
     let room = room(path).map_err(|error| error.to_string())?;
     let (mut hash, mut size, begin) = (Sha256::new(), 0, Instant::now());
-    while let Some(piece) = timeout(silence, answer.chunk()).await.map_err(|_| "timed out waiting for data from the server")?.map_err(cause)? {
+    while let Some(piece) =
+        timeout(silence, answer.chunk()).await.map_err(|_| "timed out waiting for data from the server")?.map_err(cause)?
+    {
         size += piece.len() as u64;
         if size > room {
             return Err("the file is larger than the layer size limit or the free disk space".to_owned());

@@ -46,7 +46,9 @@ pub(super) async fn commit(engine: &Arc<Engine>, mut call: Call) -> Answer {
 /// images are ignored, because dockerode sends a copy of the query here.
 fn instructions(config: &Value) -> Result<Vec<String>, Fault> {
     if let Some(key) = ["Healthcheck", "OnBuild"].into_iter().find(|key| go::is_set(go::field(config, key))) {
-        return Err(Fault::refused(format!("{key} is not supported in the request body; pass it as a Dockerfile instruction in `changes`")));
+        return Err(Fault::refused(format!(
+            "{key} is not supported in the request body; pass it as a Dockerfile instruction in `changes`"
+        )));
     }
     let Config { cmd, entrypoint, shell, env, labels, exposed_ports, volumes, working_dir, user, stop_signal } = go::read(config)?;
     let quoted = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"").replace('$', "\\$"));

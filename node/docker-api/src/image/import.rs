@@ -15,7 +15,11 @@ pub(super) async fn import(engine: &Arc<Engine>, mut call: Call) -> Answer {
     match call.text("fromSrc") {
         "-" => {}
         "" => return Err(Fault::bad("either fromImage or fromSrc is required")),
-        _ => return Err(Fault::refused("importing from a URL is not supported; send the archive instead: `curl URL | docker import - NAME`")),
+        _ => {
+            return Err(Fault::refused(
+                "importing from a URL is not supported; send the archive instead: `curl URL | docker import - NAME`",
+            ));
+        }
     }
     let name = Some(call.text("repo")).filter(|repo| !repo.is_empty()).map(|repo| named(repo, call.text("tag"))).transpose()?;
     if name.as_ref().is_some_and(|name| name.digest.is_some()) {

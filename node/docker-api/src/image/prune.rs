@@ -46,8 +46,10 @@ pub(super) async fn builds(engine: &Arc<Engine>, call: Call) -> Answer {
 }
 
 pub(super) fn by_size() -> Fault {
-    Fault::refused("pruning the build cache to a size is not supported, because it is automatically limited \
-     to a tenth of the disk; prune everything, or use the `until` filter")
+    Fault::refused(
+        "pruning the build cache to a size is not supported, because it is automatically limited \
+     to a tenth of the disk; prune everything, or use the `until` filter",
+    )
 }
 
 /// Prunes the whole build cache, or only the steps created before `until`. Returns the ID and size

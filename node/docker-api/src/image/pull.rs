@@ -25,7 +25,10 @@ type Line = Result<Value, Fault>;
 pub(super) async fn pull(engine: &Arc<Engine>, call: Call) -> Answer {
     let name = named(call.text("fromImage"), call.text("tag"))?;
     if call.text("tag").is_empty() && is_bare(call.text("fromImage")) {
-        return Err(Fault::refused(format!("pulling all tags of a repository is not supported; specify a tag, such as {}", name.familiar())));
+        return Err(Fault::refused(format!(
+            "pulling all tags of a repository is not supported; specify a tag, such as {}",
+            name.familiar()
+        )));
     }
     let (engine, credentials, wanted) = (Arc::clone(engine), Login::of(&call)?, name.clone());
     let mut lines = while_read(|say| async move {

@@ -41,7 +41,9 @@ fn judge(entry: &Entry, asked: &str, is_used: bool, is_forced: bool) -> Result<(
             conflict(format!("remove repository reference \"{asked}\" (must force) - a container is using its referenced image {id}"))
         }
         Some(name) => Ok((vec![name], !is_used)),
-        None if is_used => conflict(format!("delete {id} (cannot be forced) - image is being used by a container: remove the container first")),
+        None if is_used => {
+            conflict(format!("delete {id} (cannot be forced) - image is being used by a container: remove the container first"))
+        }
         None if !is_forced && tags.iter().map(repository).collect::<BTreeSet<_>>().len() > 1 => {
             conflict(format!("delete {id} (must be forced) - image is referenced in multiple repositories"))
         }

@@ -98,7 +98,9 @@ async fn make_available(engine: &Engine, node: &str, availability: Option<Availa
     let Some(wanted) = availability else { return Ok(()) };
     let availability = Some(pb::Availability::from(wanted).into());
     let request = pb::UpdateNodeRequest { reference: node.to_owned(), availability, request_id: request_id(), ..Default::default() };
-    let undone = |failure| Fault::failed(format!("this node is in the swarm, but setting its availability to `{}` failed: {failure}", wanted.word()));
+    let undone = |failure| {
+        Fault::failed(format!("this node is in the swarm, but setting its availability to `{}` failed: {failure}", wanted.word()))
+    };
     answer(engine.client.control().update_node(request)).await.map(drop).map_err(undone)
 }
 

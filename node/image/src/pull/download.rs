@@ -52,7 +52,8 @@ pub(super) async fn blob(inner: &Arc<Inner>, registry: &Arc<Registry>, content: 
         }
     }
     drop(chunks);
-    let file = writer.await.unwrap_or_else(|error| Err(ImageError::io("failed to write a downloaded blob", std::io::Error::other(error))))?;
+    let file =
+        writer.await.unwrap_or_else(|error| Err(ImageError::io("failed to write a downloaded blob", std::io::Error::other(error))))?;
     inner.disk.adopt(file.path(), &content.digest)
 }
 

@@ -155,7 +155,8 @@ impl Push<'_> {
         }
         let content = self.counted(layer, PushStage::Compressing, layer.size, self.open(layer, None).await?, |_| {});
         let file = self.inner.disk.temp_file()?;
-        let (stored, file) = blocking(move || gzip(content, file).map_err(|error| ImageError::io("failed to compress a layer", error))).await?;
+        let (stored, file) =
+            blocking(move || gzip(content, file).map_err(|error| ImageError::io("failed to compress a layer", error))).await?;
         self.inner.compressed.lock().insert(layer.digest.to_string(), stored.clone());
         if !self.is_present(layer, &stored).await? {
             self.upload(layer, &stored, Some(&file)).await?;

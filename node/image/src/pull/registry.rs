@@ -293,7 +293,9 @@ impl Registry {
         let mut reason = format!("{subject} returned {status}{}{text}", if text.is_empty() { "" } else { ": " });
         reason.extend(wait.map(|wait| format!(" (retry after {} s)", wait.as_secs())));
         let error = match status {
-            StatusCode::UNAUTHORIZED => self.refused(format!("{reason}; check the image name, or log in again: cluster login {}", self.name)),
+            StatusCode::UNAUTHORIZED => {
+                self.refused(format!("{reason}; check the image name, or log in again: cluster login {}", self.name))
+            }
             StatusCode::FORBIDDEN => self.refused(reason),
             _ => self.failed(reason),
         };

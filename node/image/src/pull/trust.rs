@@ -63,7 +63,8 @@ impl CertificateFiles {
         let Some((path, pem)) = self.0.iter().find(|(path, _)| has_extension(path, "cert")) else { return Ok(None) };
         let key_path = path.with_extension("key");
         let key = self.0.iter().find(|(path, _)| *path == key_path);
-        let (_, key) = key.ok_or_else(|| unusable(path, "a client certificate needs a .key file; if this is a CA certificate, rename it to *.crt"))?;
+        let (_, key) =
+            key.ok_or_else(|| unusable(path, "a client certificate needs a .key file; if this is a CA certificate, rename it to *.crt"))?;
         Ok(Some((certificates(path, pem)?, PrivateKeyDer::from_pem_slice(key).map_err(|error| unusable(&key_path, error))?)))
     }
 }

@@ -176,7 +176,9 @@ impl Disk {
         // layer have the same digest.
         let name = path.strip_prefix(&self.root).unwrap_or(path).to_string_lossy().replace('/', "-");
         match fs::rename(path, trash.path().join(name)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(ImageError::io(format!("failed to remove {}", path.display()), error)),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(ImageError::io(format!("failed to remove {}", path.display()), error))
+            }
             Ok(()) | Err(_) => Ok(()),
         }
     }

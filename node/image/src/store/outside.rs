@@ -100,7 +100,8 @@ impl Inner {
     fn share(&self, content: &[u8]) -> Result<(), ImageError> {
         let Some(heir) = self.heir.get() else { return Ok(()) };
         let file = self.disk.temp_file()?;
-        std::fs::write(file.path(), content).map_err(|error| ImageError::io("failed to write a temporary file in the image store", error))?;
+        std::fs::write(file.path(), content)
+            .map_err(|error| ImageError::io("failed to write a temporary file in the image store", error))?;
         heir(Digest::of(content).as_str(), file.path());
         Ok(())
     }

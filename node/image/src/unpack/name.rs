@@ -67,7 +67,9 @@ pub(super) fn split(bytes: &[u8]) -> Result<Option<Name>, String> {
         match part {
             b"" | b"." => {}
             b".." => return Err(format!("the path {} must not contain `..`", shown(bytes))),
-            part if part.len() > NAME_BYTES => return Err(format!("a component of the path {} is longer than {NAME_BYTES} bytes", shown(bytes))),
+            part if part.len() > NAME_BYTES => {
+                return Err(format!("a component of the path {} is longer than {NAME_BYTES} bytes", shown(bytes)));
+            }
             part => path.push(OsStr::from_bytes(part)),
         }
     }

@@ -92,7 +92,8 @@ impl HostNetwork {
             state.attached.insert(task, record);
         }
         let owned: BTreeSet<&Path> = state.attached.values().map(|record| record.attachment.netns.as_path()).collect();
-        let files = std::fs::read_dir(self.shared.config.dir.join("netns")).map_err(NetworkError::file("listing the network namespaces"))?;
+        let files =
+            std::fs::read_dir(self.shared.config.dir.join("netns")).map_err(NetworkError::file("listing the network namespaces"))?;
         files.flatten().map(|file| file.path()).filter(|path| !owned.contains(path.as_path())).for_each(|path| namespace::remove(&path));
         let links: BTreeSet<String> = state.attached.values().map(|record| self.link(record.index)).collect();
         let seen = kernel::see_links(&self.shared.handle, &self.shared.places).await?;

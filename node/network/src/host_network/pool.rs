@@ -67,7 +67,9 @@ impl HostNetwork {
         work: impl FnOnce(&RouteSocket, &str) -> Result<(), NetworkError> + Send + 'static,
     ) -> Result<(), NetworkError> {
         let (shared, link) = (Arc::clone(&self.shared), self.link(index));
-        tokio::task::spawn_blocking(move || work(&shared.links, &link)).await.map_err(NetworkError::kernel("configuring a container's interface"))?
+        tokio::task::spawn_blocking(move || work(&shared.links, &link))
+            .await
+            .map_err(NetworkError::kernel("configuring a container's interface"))?
     }
 
     /// Destroys a namespace and its veth pair, and releases the index.

@@ -16,7 +16,8 @@ use crate::places::LOOPBACK;
 /// # Errors
 /// Fails if the kernel rejects the request.
 pub async fn ensure_address(address: Ipv4Addr) -> Result<(), NetworkError> {
-    let (connection, handle, _) = rtnetlink::new_connection().map_err(NetworkError::kernel("opening a netlink socket for the DNS server"))?;
+    let (connection, handle, _) =
+        rtnetlink::new_connection().map_err(NetworkError::kernel("opening a netlink socket for the DNS server"))?;
     let connection = tokio::spawn(connection);
     let mut request = handle.address().add(LOOPBACK, IpAddr::V4(address), 32);
     request.message_mut().header.scope = AddressScope::Host;

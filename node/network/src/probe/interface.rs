@@ -34,7 +34,8 @@ pub async fn interface(address: Ipv4Addr) -> Result<Option<Interface>, NetworkEr
 /// # Errors
 /// Fails if the interfaces cannot be listed.
 pub async fn overlay_interface(advertised: Ipv4Addr, peer: Option<Ipv4Addr>) -> Result<Option<Interface>, NetworkError> {
-    let (connection, handle, _) = rtnetlink::new_connection().map_err(NetworkError::kernel("opening a netlink socket for connectivity probes"))?;
+    let (connection, handle, _) =
+        rtnetlink::new_connection().map_err(NetworkError::kernel("opening a netlink socket for connectivity probes"))?;
     let connection = tokio::spawn(connection);
     let find = async {
         // No daemon has the empty tag, so no VXLAN device matches.

@@ -105,7 +105,10 @@ pub async fn read(
     let response = ask(peer, request).await?;
     let expected = if offset > 0 { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
     if response.status() != expected {
-        return Err(PeerError::Refused { peer: peer.to_owned(), reason: format!("it returned the unexpected status {}", response.status()) });
+        return Err(PeerError::Refused {
+            peer: peer.to_owned(),
+            reason: format!("it returned the unexpected status {}", response.status()),
+        });
     }
     let peer = peer.clone();
     Ok(patiently(response.bytes_stream()).map(move |piece| piece.map_err(|reason| PeerError::Unreachable { peer: peer.clone(), reason })))

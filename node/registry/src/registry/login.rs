@@ -48,8 +48,9 @@ pub(super) fn caller(headers: &HeaderMap) -> Result<Caller, Fault> {
         let (name, password) = std::str::from_utf8(&secret).ok()?.split_once(':')?;
         Some((name.to_owned(), password.to_owned()))
     };
-    let wrong =
-        || Fault::new(StatusCode::BAD_REQUEST, "UNAUTHORIZED", "invalid Authorization header: this registry expects a user name and password");
+    let wrong = || {
+        Fault::new(StatusCode::BAD_REQUEST, "UNAUTHORIZED", "invalid Authorization header: this registry expects a user name and password")
+    };
     Ok(match read().ok_or_else(wrong)? {
         // Podman and Skopeo send this when they have no credentials.
         (name, password) if name.is_empty() && password.is_empty() => Caller::Anyone,

@@ -149,8 +149,9 @@ async fn receive(call: &Call, body: Body) -> Result<Bytes, Fault> {
 fn digest(wanted: &Wanted, bytes: &[u8]) -> Result<Digest, Fault> {
     let Wanted::Digest(expected) = wanted else { return Ok(Digest::of(Algorithm::Sha256, bytes)) };
     let found = Digest::of(expected.algorithm(), bytes);
-    let wrong =
-        || Fault::new(StatusCode::BAD_REQUEST, "DIGEST_INVALID", format!("the manifest was pushed as {expected}, but its digest is {found}"));
+    let wrong = || {
+        Fault::new(StatusCode::BAD_REQUEST, "DIGEST_INVALID", format!("the manifest was pushed as {expected}, but its digest is {found}"))
+    };
     if found == *expected { Ok(found.clone()) } else { Err(wrong()) }
 }
 

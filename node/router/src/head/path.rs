@@ -8,7 +8,10 @@ use crate::refusal::Refusal;
 /// Decodes percent-encoded unreserved characters and removes empty and `.` segments. `%2F` is kept.
 /// A path that any server could interpret as containing `..` is rejected.
 pub(super) fn plain(target: PathAndQuery) -> Result<PathAndQuery, Refusal> {
-    let (path, refusal) = (target.path(), Refusal::unclear("invalid request path: it must start with / and must not contain .. segments or malformed percent-encoding"));
+    let (path, refusal) = (
+        target.path(),
+        Refusal::unclear("invalid request path: it must start with / and must not contain .. segments or malformed percent-encoding"),
+    );
     let is_odd = |pair: &[u8]| matches!(pair, [b'/', b'/' | b'.'] | [_, b'%' | b'\\']);
     if path.starts_with('/') && !path.as_bytes().windows(2).any(is_odd) {
         return Ok(target);

@@ -45,7 +45,9 @@ pub(super) fn put(shared: &Shared, task: TaskId, verb: Verb, streams: io::Result
     let ended = reply.map(|reply| match reply.map_err(failed("get the exit status of the process"))? {
         Some(Reply::Executed(code)) => Ok(code),
         Some(Reply::Failed(reason) | Reply::Rejected(reason)) => Err(RuntimeError::Rejected(reason)),
-        Some(Reply::Started(_) | Reply::Probed(_)) | None => Err(RuntimeError::Failed("the shim process that supervised the command was killed".to_owned())),
+        Some(Reply::Started(_) | Reply::Probed(_)) | None => {
+            Err(RuntimeError::Failed("the shim process that supervised the command was killed".to_owned()))
+        }
     });
     Ok(Execution { input, output, errors, control, ended: ended.boxed() })
 }
@@ -56,5 +58,7 @@ fn check_size(request: &Request) -> Result<(), RuntimeError> {
         return Ok(());
     }
     let most = MAX_REQUEST >> 10;
-    Err(RuntimeError::Rejected(format!("the command and its environment are too large ({bytes} bytes; the limit is {most} KiB): pass the data in a file")))
+    Err(RuntimeError::Rejected(format!(
+        "the command and its environment are too large ({bytes} bytes; the limit is {most} KiB): pass the data in a file"
+    )))
 }

@@ -71,7 +71,8 @@ impl EmbeddedRuntime {
         }
         let no_check = Arc::clone(&container.probing).lock_owned().await;
         let freezer = self.shared.layout.freezer(&container.record.cgroup);
-        let freezer = freezer.ok_or_else(|| RuntimeError::Failed("cannot pause the container: this host has no cgroup freezer".to_owned()))?;
+        let freezer =
+            freezer.ok_or_else(|| RuntimeError::Failed("cannot pause the container: this host has no cgroup freezer".to_owned()))?;
         let frozen = Frozen { written, freezer: Some(freezer.clone()), _no_check: Some(no_check) };
         let mut is_still = freezer.hold(true).map(|()| false);
         for _ in 0..TRIES {

@@ -29,7 +29,10 @@ pub(super) async fn volumes(shared: &Shared, container: &Container) -> Result<()
         let Some(old) = predecessor(shared, container) else { continue };
         let Some(data) = own_data(&old, &mount.target) else { continue };
         if old.phase() == ContainerPhase::Running {
-            return Err(RuntimeError::Failed(format!("the previous container is still running and holds the data for volume {}", volume.name)));
+            return Err(RuntimeError::Failed(format!(
+                "the previous container is still running and holds the data for volume {}",
+                volume.name
+            )));
         }
         tracing::info!(volume = volume.name, "moving the previous container's data into the volume");
         let moved = tokio::task::spawn_blocking(move || take_over(&data, &directory)).await.unwrap_or_else(|error| Err(error.into()));

@@ -99,9 +99,9 @@ fn share(shared: &Shared, config: &ContainerConfig, name: &str) -> Result<Attach
     let other = config.beside.and_then(|task| shared.map().get(&task).cloned());
     let other = other.filter(|other| other.phase() == ContainerPhase::Running);
     let record = other.as_ref().map(|other| &other.record);
-    let (record, netns) = record
-        .and_then(|record| Some((record, record.netns.clone()?)))
-        .ok_or_else(|| RuntimeError::Failed(format!("cannot share the network of {name}: its container is no longer running on this node")))?;
+    let (record, netns) = record.and_then(|record| Some((record, record.netns.clone()?))).ok_or_else(|| {
+        RuntimeError::Failed(format!("cannot share the network of {name}: its container is no longer running on this node"))
+    })?;
     Ok(Attachment { netns, addresses: record.config.addresses.clone(), ports: Vec::new(), name_servers: Vec::new() })
 }
 

@@ -118,7 +118,8 @@ impl Spawner {
         if self.asked.fetch_add(1, Ordering::Relaxed) == BUSY {
             let program = Arc::clone(&self.program);
             tokio::task::spawn_blocking(move || {
-                huge_pages::collapse(&program).inspect_err(|error| tracing::debug!(%error, "huge pages are unavailable for the shim binary"))
+                huge_pages::collapse(&program)
+                    .inspect_err(|error| tracing::debug!(%error, "huge pages are unavailable for the shim binary"))
             });
         }
         let (reader, writer) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;

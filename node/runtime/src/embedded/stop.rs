@@ -44,8 +44,11 @@ async fn finish(shared: &Shared, container: &Container, started: &Started) {
     kill(container, started);
     if timeout(KILL_PATIENCE, container.ended()).await.is_err() {
         shared.layout.kill(&container.record.cgroup);
-        let state =
-            if started.init.is_stuck() { "its main process is in uninterruptible sleep (state D)" } else { "one of its processes has not exited" };
+        let state = if started.init.is_stuck() {
+            "its main process is in uninterruptible sleep (state D)"
+        } else {
+            "one of its processes has not exited"
+        };
         let error = format!("stuck: SIGKILL had no effect for {} s, {state}", KILL_PATIENCE.as_secs());
         tracing::warn!(task = %container.record.config.task, error);
         container.set_error(error);

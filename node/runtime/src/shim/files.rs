@@ -87,7 +87,10 @@ fn not_mounted(wish: &Mount, error: &io::Error) -> LaunchError {
 }
 
 fn fill_dev(root: BorrowedFd<'_>, dev: &OwnedFd, devices: &[Device]) -> Result<(), LaunchError> {
-    LINKS.into_iter().try_for_each(|(name, target)| symlinkat(target, dev, name)).map_err(failed("create the symlinks in the container's /dev"))?;
+    LINKS
+        .into_iter()
+        .try_for_each(|(name, target)| symlinkat(target, dev, name))
+        .map_err(failed("create the symlinks in the container's /dev"))?;
     let not_made = |device: &Device, error| LaunchError::Failed(format!("cannot create the device {}: {error}", device.path));
     devices.iter().try_for_each(|device| make_device(root, device).map_err(|error| not_made(device, error)))
 }

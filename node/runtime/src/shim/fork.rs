@@ -126,10 +126,7 @@ pub(super) fn default_signals() {
     for number in 1..=64 {
         // SAFETY: the action outlives the call and has no handler function. The kernel rejects
         // SIGKILL and SIGSTOP.
-        #[expect(
-            unsafe_code,
-            reason = "libc's sigaction rejects its internal signals, which its `posix_spawn` leaves ignored"
-        )]
+        #[expect(unsafe_code, reason = "libc's sigaction rejects its internal signals, which its `posix_spawn` leaves ignored")]
         unsafe {
             libc::syscall(libc::SYS_rt_sigaction, number, &raw const default, 0, size_of::<u64>())
         };

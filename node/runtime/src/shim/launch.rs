@@ -99,7 +99,8 @@ impl Launcher {
     /// Receives the launcher's next packet. Returns false if the socket was closed.
     fn hear(&self) -> Result<bool, LaunchError> {
         let mut packet = [0; REASON];
-        let (length, _) = message::collect(self.socket.as_fd(), &mut packet).map_err(failed("read the status of the container's init process"))?;
+        let (length, _) =
+            message::collect(self.socket.as_fd(), &mut packet).map_err(failed("read the status of the container's init process"))?;
         match &packet[..length] {
             [b'R', reason @ ..] => Err(LaunchError::Rejected(String::from_utf8_lossy(reason).into_owned())),
             [b'F', reason @ ..] => Err(LaunchError::Failed(String::from_utf8_lossy(reason).into_owned())),
@@ -156,7 +157,9 @@ impl Launch<'_> {
     fn make(&mut self, is_in_group: bool) -> Result<Process, LaunchError> {
         let Record { layout, cgroup, config, .. } = self.record;
         // A process that could inspect this one could use its host descriptors.
-        nix::sys::prctl::set_dumpable(false).and_then(|()| nix::unistd::setsid()).map_err(failed("isolate the container's init process"))?;
+        nix::sys::prctl::set_dumpable(false)
+            .and_then(|()| nix::unistd::setsid())
+            .map_err(failed("isolate the container's init process"))?;
         let (root, spec) = self.gather()?;
         let groups =
             layout.entrance(layout.folders(cgroup).into_iter().filter(|_| !is_in_group)).map_err(failed("open the container's cgroup"))?;
@@ -197,7 +200,8 @@ impl Launch<'_> {
         values::unpack(&self.folder.values(), &contents).map_err(failed("write the container's secrets and configs"))?;
         volumes::stage(self.folder, self.record, root, &contents)?;
         if self.record.docker_socket.is_some() {
-            std::os::unix::fs::symlink(docker_socket::inside(), self.folder.socket_link()).map_err(failed("create the symlink to the Docker socket"))?;
+            std::os::unix::fs::symlink(docker_socket::inside(), self.folder.socket_link())
+                .map_err(failed("create the symlink to the Docker socket"))?;
         }
         contents.variables().map_err(failed("read the secrets for the container's environment"))
     }

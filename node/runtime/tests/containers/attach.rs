@@ -35,7 +35,10 @@ impl Attached {
                     self.seen = rest.as_bytes().to_vec();
                     return;
                 }
-                assert!(self.execution.output.read_buf(&mut self.seen).await.unwrap() > 0, "the output ended after {text:?} without {words:?}");
+                assert!(
+                    self.execution.output.read_buf(&mut self.seen).await.unwrap() > 0,
+                    "the output ended after {text:?} without {words:?}"
+                );
             }
         };
         timeout(PATIENCE, reading).await.unwrap_or_else(|_| panic!("timed out waiting for {words:?}"));
@@ -102,6 +105,10 @@ async fn nobody_holds_the_container_up_and_each_hears_how_it_ends() {
     let (mut errors, mut rest) = (String::new(), Vec::new());
     let end = async { tokio::join!(slow.execution.errors.read_to_string(&mut errors), slow.execution.output.read_to_end(&mut rest)) };
     timeout(PATIENCE, end).await.expect("the streams end with the container").0.unwrap();
-    assert!(errors.contains("bytes of output were dropped because they were not read in time") && rest.len() < 8 << 20, "{errors:?} {}", rest.len());
+    assert!(
+        errors.contains("bytes of output were dropped because they were not read in time") && rest.len() < 8 << 20,
+        "{errors:?} {}",
+        rest.len()
+    );
     assert_eq!(timeout(PATIENCE, quick.execution.ended).await.unwrap().unwrap(), 7);
 }

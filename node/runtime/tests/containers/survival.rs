@@ -158,7 +158,10 @@ async fn a_keeper_killed_at_any_moment_of_a_start_leaves_nothing_that_nobody_kno
         let killer = || {
             let mut keepers = std::iter::repeat_with(|| children(spawner).into_iter().find(is_new));
             let keeper = keepers.find(|keeper| keeper.is_some() || is_started.load(Ordering::Relaxed)).flatten();
-            #[expect(clippy::disallowed_methods, reason = "runs on its own thread, and the delay is below the resolution of tokio's timers")]
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "runs on its own thread, and the delay is below the resolution of tokio's timers"
+            )]
             std::thread::sleep(delay);
             keeper.filter(|keeper| is_new(keeper) && !is_started.load(Ordering::Relaxed)).map(kill).is_some()
         };

@@ -87,7 +87,10 @@ impl Plain {
         Lender::borrow(&*lender, &endpoint.name, loan).await?;
         let mut views = self.config.network.views();
         let has_come = views.wait_for(|view| borrowed(view).any(|network| network.lent.iter().any(|(has, _)| *has == loan)));
-        timeout(PATIENCE, has_come).await.map(drop).map_err(|_| late("the managers leased an address block, but this host has not received it yet"))
+        timeout(PATIENCE, has_come)
+            .await
+            .map(drop)
+            .map_err(|_| late("the managers leased an address block, but this host has not received it yet"))
     }
 
     /// Releases the leases that no container uses. They remain usable while no manager is

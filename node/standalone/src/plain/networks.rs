@@ -57,8 +57,9 @@ impl Plain {
         }
         let others = all.iter().filter_map(|other| other.subnet);
         let taken: Vec<Subnet> = others.chain(self.config.network.cluster_subnets().await).chain((self.config.host_subnets)()).collect();
-        let none =
-            || PlainError::Invalid("all predefined address pools have been fully subnetted: remove a network, or specify --subnet".to_owned());
+        let none = || {
+            PlainError::Invalid("all predefined address pools have been fully subnetted: remove a network, or specify --subnet".to_owned())
+        };
         let subnet = network.subnet.or_else(|| free_subnet(&taken)).ok_or_else(none)?;
         if let Some(other) = taken.iter().find(|taken| taken.overlaps(subnet)) {
             return Err(PlainError::Forbidden(format!(

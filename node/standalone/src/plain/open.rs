@@ -80,7 +80,10 @@ impl Plain {
             outcomes.push(self.add_network(Network::named(BRIDGE)).await.map(drop));
         }
         outcomes.push(self.tell_data_path().await);
-        outcomes.into_iter().filter_map(Result::err).for_each(|error| tracing::warn!(%error, "a startup step for standalone containers failed"));
+        outcomes
+            .into_iter()
+            .filter_map(Result::err)
+            .for_each(|error| tracing::warn!(%error, "a startup step for standalone containers failed"));
     }
 
     async fn resume(self: Arc<Self>, entry: Arc<Entry>) {

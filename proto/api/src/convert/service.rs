@@ -42,8 +42,9 @@ impl TryFrom<pb::PublishedPort> for PublishedPort {
     type Error = FieldError;
 
     fn try_from(port: pb::PublishedPort) -> Result<Self, FieldError> {
-        let number =
-            |field, number: u32| u16::try_from(number).map_err(|_| FieldError::new(field, format!("{number} is not a valid port: use 0 to 65535")));
+        let number = |field, number: u32| {
+            u16::try_from(number).map_err(|_| FieldError::new(field, format!("{number} is not a valid port: use 0 to 65535")))
+        };
         Ok(Self {
             target: number("target", port.target)?,
             published: number("published", port.published)?,

@@ -152,7 +152,11 @@ async fn a_certificate_that_has_ended_is_taken_for_what_it_is_and_a_managers_is_
         let old = authority.credentials_until(2, unit, 2020);
         assert_eq!(who(&address, &old).await.unwrap(), format!("expired {}", NodeId::from_bits(2)));
         let old = authority.credentials_until(77, unit, 2020);
-        assert_eq!(who(&address, &old).await.unwrap(), format!("expired {}", NodeId::from_bits(77)), "the node's current role does not matter");
+        assert_eq!(
+            who(&address, &old).await.unwrap(),
+            format!("expired {}", NodeId::from_bits(77)),
+            "the node's current role does not matter"
+        );
     }
     for (node, refusal) in [(55, code::DENIED), (66, code::REMOVED), (88, code::NO_LEADER)] {
         let old = authority.credentials_until(node, MANAGER_UNIT, 2020);

@@ -89,9 +89,7 @@ pub fn node_loss(text: &str) -> Result<NodeLoss, String> {
         ("keep", "0") => Ok(NodeLoss::Keep),
         ("replace", after) => duration(after).map(|after| NodeLoss::Replace { after }),
         ("fresh", after) => duration(after).map(|after| NodeLoss::Fresh { after }),
-        _ => Err(format!(
-            "invalid node-loss policy `{text}`: use keep, replace[=DELAY] or fresh[=DELAY], such as replace=5m"
-        )),
+        _ => Err(format!("invalid node-loss policy `{text}`: use keep, replace[=DELAY] or fresh[=DELAY], such as replace=5m")),
     }
 }
 

@@ -42,8 +42,9 @@ impl FromStr for When {
         if let Some(since) = seconds.filter(|_| text.starts_with(|c: char| c.is_ascii_digit())) {
             return Ok(Self::At(Timestamp(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))));
         }
-        let moment: jiff::Timestamp =
-            text.parse().map_err(|_| format!("invalid time `{text}`: use a duration such as 10m or a timestamp such as 2026-11-23T17:00:00Z"))?;
+        let moment: jiff::Timestamp = text
+            .parse()
+            .map_err(|_| format!("invalid time `{text}`: use a duration such as 10m or a timestamp such as 2026-11-23T17:00:00Z"))?;
         Ok(Self::At(Timestamp(u64::try_from(moment.as_millisecond()).unwrap_or(0))))
     }
 }

@@ -23,7 +23,8 @@ impl Assembly<'_> {
             let files = texts("path");
             let chain: Vec<String> = scope.chain.iter().cloned().chain([path.to_owned()]).collect();
             if chain.len() > LONGEST || files.iter().any(|file| chain.contains(file)) {
-                self.report.problem(Problem::new("include cycle detected, or includes are nested too deeply").at(include.at()).of("include"));
+                self.report
+                    .problem(Problem::new("include cycle detected, or includes are nested too deeply").at(include.at()).of("include"));
                 continue;
             }
             let Some(first) = files.first() else { continue };

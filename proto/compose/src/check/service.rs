@@ -123,7 +123,11 @@ impl Checker<'_> {
             ),
         ];
         for (one, other, _) in twice.into_iter().filter(|(_, _, differ)| *differ) {
-            self.wrong(&format!("{path}.{one}"), format!("{path} sets different values for \"{one}\" and \"{other}\""), "remove one of them".to_owned());
+            self.wrong(
+                &format!("{path}.{one}"),
+                format!("{path} sets different values for \"{one}\" and \"{other}\""),
+                "remove one of them".to_owned(),
+            );
         }
         let key = if service.scale.is_some() { "scale" } else { "deploy.replicas" };
         if replicas.is_some_and(|replicas| replicas < 0) {
@@ -154,7 +158,11 @@ impl Checker<'_> {
         }
         let Some(build) = &service.build else { return };
         if !build.dockerfile.is_empty() && !build.dockerfile_inline.is_empty() {
-            self.wrong(&format!("{path}.build.dockerfile"), format!("{path} cannot set both \"dockerfile\" and \"dockerfile_inline\""), None);
+            self.wrong(
+                &format!("{path}.build.dockerfile"),
+                format!("{path} cannot set both \"dockerfile\" and \"dockerfile_inline\""),
+                None,
+            );
         }
         if !build.platforms.is_empty() && !service.platform.is_empty() && !build.platforms.contains(&service.platform) {
             self.wrong(&format!("{path}.platform"), format!("the \"platform\" of {path} is not listed in its \"build.platforms\""), None);

@@ -40,7 +40,11 @@ impl Maker<'_> {
             let Some(secret) = self.loaded.project.secrets.get(&reference.source) else { continue };
             if secret.external || (secret.file.is_empty() && secret.content.is_none()) {
                 let help = "define the secret with a local file or environment variable";
-                self.problem(&path, format!("the secret {} cannot be used in a build, because builds cannot read the cluster's secrets", reference.source), help);
+                self.problem(
+                    &path,
+                    format!("the secret {} cannot be used in a build, because builds cannot read the cluster's secrets", reference.source),
+                    help,
+                );
                 continue;
             }
             let name = if reference.target.is_empty() { &reference.source } else { &reference.target };

@@ -17,14 +17,14 @@ impl Maker<'_> {
         let mount = service.volumes.iter().position(is_socket).map(|place| format!("{path}.volumes[{place}]"));
         let api = service.use_api_socket.then(|| format!("{path}.use_api_socket"));
         if let Some(api) = &api {
-            self.note(api, "use_api_socket mounts the socket but does not pass registry credentials: the cluster uses its own (cluster login)");
+            self.note(
+                api,
+                "use_api_socket mounts the socket but does not pass registry credentials: the cluster uses its own (cluster login)",
+            );
         }
         let Some(given) = service.extensions.get(KEY) else {
             if let Some(asked) = mount.or(api).filter(|_| !service.labels.contains_key(LABEL)) {
-                self.note(
-                    &asked,
-                    format!("the Docker socket is read-only: a service that makes changes through it needs {KEY}: full"),
-                );
+                self.note(&asked, format!("the Docker socket is read-only: a service that makes changes through it needs {KEY}: full"));
             }
             return None;
         };

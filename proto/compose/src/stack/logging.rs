@@ -15,7 +15,8 @@ impl Maker<'_> {
         let path = format!("{path}.logging");
         let driver = if logging.driver.is_empty() { Some(LogDriver::default()) } else { LogDriver::named(&logging.driver) };
         let Some(driver) = driver else {
-            let what = format!("the logging driver {} is not supported: logs are kept on the hosts; see `cluster service logs`", logging.driver);
+            let what =
+                format!("the logging driver {} is not supported: logs are kept on the hosts; see `cluster service logs`", logging.driver);
             self.note(&format!("{path}.driver"), what);
             return Logging::default();
         };

@@ -28,11 +28,18 @@ impl Maker<'_> {
             Ok(Found::File(data, runs)) => self.file(path, &format!("{key}_{name}"), mount, (data, runs), taken),
             Ok(Found::Folder) => self.folder(path, &name, mount, true, taken),
             Ok(Found::Nothing) if makes_folder(mount) => {
-                self.note(path, format!("{name} does not exist locally: the containers get an empty volume on \
-                 their host, and nothing is written to this directory"));
+                self.note(
+                    path,
+                    format!(
+                        "{name} does not exist locally: the containers get an empty volume on \
+                 their host, and nothing is written to this directory"
+                    ),
+                );
                 self.folder(path, &name, mount, false, taken);
             }
-            Ok(Found::Nothing) => self.problem(path, format!("the bind mount source {name} does not exist"), "create it, or remove the mount"),
+            Ok(Found::Nothing) => {
+                self.problem(path, format!("the bind mount source {name} does not exist"), "create it, or remove the mount")
+            }
             Err(why) => self.problem(path, format!("cannot read {name}: {why}"), ""),
         }
     }
@@ -117,7 +124,11 @@ impl Maker<'_> {
     pub(super) fn bounded(&mut self, path: &str, taken: &Taken) {
         if taken.bytes > MOST_BYTES {
             let help = "mount a directory that exists on the hosts, or build the files into the image";
-            self.problem(&format!("{path}.volumes"), format!("the local files that this service mounts exceed {} MiB in total", MOST_BYTES >> 20), help);
+            self.problem(
+                &format!("{path}.volumes"),
+                format!("the local files that this service mounts exceed {} MiB in total", MOST_BYTES >> 20),
+                help,
+            );
         }
     }
 }

@@ -22,11 +22,7 @@ impl Maker<'_> {
     fn network(&mut self, path: &str, network: &Network) -> NetworkSpec {
         let subnets: Vec<&str> = network.ipam.config.iter().map(|pool| pool.subnet.as_str()).filter(|subnet| !subnet.is_empty()).collect();
         if network.driver == "macvlan" || network.driver == "ipvlan" {
-            self.problem(
-                &format!("{path}.driver"),
-                format!("the network driver {} is not supported", network.driver),
-                "remove the driver",
-            );
+            self.problem(&format!("{path}.driver"), format!("the network driver {} is not supported", network.driver), "remove the driver");
         }
         if network.driver_opts.contains_key("encrypted") {
             self.note(&format!("{path}.driver_opts"), "network encryption is not supported yet: traffic on this network is not encrypted");

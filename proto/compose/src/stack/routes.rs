@@ -18,7 +18,8 @@ impl Maker<'_> {
             Some(one) => std::slice::from_ref(one),
         };
         let read = |value: &Value| {
-            let text = value.as_str().ok_or_else(|| "a route must be a string, such as https://shop.example.com/api,port=8080".to_owned())?;
+            let text =
+                value.as_str().ok_or_else(|| "a route must be a string, such as https://shop.example.com/api,port=8080".to_owned())?;
             // The exposed port is only a default: a `port` option in the route comes later and
             // overrides it.
             let (url, options) = text.split_once(',').unwrap_or((text, ""));

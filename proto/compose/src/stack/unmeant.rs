@@ -11,11 +11,7 @@ impl Maker<'_> {
             self.note(&format!("{path}.{key}"), format!("{key} is ignored: {what}"));
         }
         for (key, what) in missing(service) {
-            self.problem(
-                &format!("{path}.{key}"),
-                format!("{key}: {what} not supported yet"),
-                "remove it if the service works without it",
-            );
+            self.problem(&format!("{path}.{key}"), format!("{key}: {what} not supported yet"), "remove it if the service works without it");
         }
     }
 }

@@ -55,7 +55,12 @@ fn times(number: &str, unit: u64) -> Option<u64> {
     }
     let whole = if whole.is_empty() { 0 } else { whole.parse::<u64>().ok()? };
     let part: f64 = format!("0.{part}0").parse().ok()?;
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss, reason = "the fractional part is less than one unit")]
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        clippy::cast_precision_loss,
+        reason = "the fractional part is less than one unit"
+    )]
     whole.checked_mul(unit)?.checked_add((part * unit as f64) as u64)
 }
 

@@ -32,14 +32,17 @@ impl Acknowledged {
         let place = usize::try_from(index - self.begins - 1).unwrap_or(usize::MAX);
         match self.entries.get(place) {
             Some(known) if *known == (term, request) => Ok(false),
-            Some((known, _)) => Err(format!("manager {manager} applied an entry of term {term} at index {index}, which previously had term {known}")),
+            Some((known, _)) => {
+                Err(format!("manager {manager} applied an entry of term {term} at index {index}, which previously had term {known}"))
+            }
             None if place == self.entries.len() => {
                 self.entries.push((term, request));
                 Ok(true)
             }
-            None => {
-                Err(format!("manager {manager} applied index {index} before any manager applied {}", self.begins + self.entries.len() as u64 + 1))
-            }
+            None => Err(format!(
+                "manager {manager} applied index {index} before any manager applied {}",
+                self.begins + self.entries.len() as u64 + 1
+            )),
         }
     }
 

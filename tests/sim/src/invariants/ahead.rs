@@ -12,7 +12,9 @@ use crate::host::Host;
 /// Checks the prefetches that a leader sends to a node.
 pub(super) fn told(node: NodeId, delivery: &Delivery<ImageAhead>, view: &View) -> Found {
     match delivery.put.iter().find(|ahead| !is_due(node, ahead, view)) {
-        Some(ahead) => Err(format!("node {} was told to prefetch {} for {}, which will not run it there", node.short(), ahead.image, ahead.service)),
+        Some(ahead) => {
+            Err(format!("node {} was told to prefetch {} for {}, which will not run it there", node.short(), ahead.image, ahead.service))
+        }
         None => Ok(()),
     }
 }

@@ -17,7 +17,10 @@ pub(super) fn follow(applied: &Applied, view: &View) -> Found {
         let (cpus, memory) = reserved.fold((0_u64, 0_u64), |sum, next| (sum.0 + next.nano_cpus, sum.1 + next.memory));
         let has = node.description.capacity;
         if cpus > has.nano_cpus || memory > has.memory {
-            return Err(format!("node {} has capacity {has:?}, but {cpus} nano-CPUs and {memory} bytes of memory are reserved", node.description.hostname));
+            return Err(format!(
+                "node {} has capacity {has:?}, but {cpus} nano-CPUs and {memory} bytes of memory are reserved",
+                node.description.hostname
+            ));
         }
     }
     Ok(())

@@ -34,7 +34,10 @@ pub(super) fn judge(view: &View, plan: &Plan, now: Timestamp) -> Found {
             |other: &Task| plan.changes.iter().any(|change| matches!(change, Change::Node(node, _) if other.node == Some(*node)));
         if let Some(other) = others().find(|other| may_run(other, now, view) && !is_judged(other)) {
             let (new, old) = (task.id.short(), other.id.short());
-            return Err(format!("job task {new} of run {} starts while {old} of run {} may still be running", task.iteration, other.iteration));
+            return Err(format!(
+                "job task {new} of run {} starts while {old} of run {} may still be running",
+                task.iteration, other.iteration
+            ));
         }
     }
     Ok(())

@@ -16,9 +16,7 @@ impl Plans {
     pub(super) fn proposed(&mut self, term: u64, seen: u64, last: u64) -> Found {
         let (_, before) = self.0.insert(term, (seen, last)).unwrap_or_default();
         if before > seen {
-            return Err(format!(
-                "the leader of term {term} planned from the state at {seen} while its plan up to {before} was pending"
-            ));
+            return Err(format!("the leader of term {term} planned from the state at {seen} while its plan up to {before} was pending"));
         }
         Ok(())
     }

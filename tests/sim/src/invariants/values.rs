@@ -46,7 +46,11 @@ impl Values {
         for (value, stream) in idle.iter().filter_map(|value| Some((value, session?))) {
             let (since, ..) = self.0.entry((host, value.key)).or_insert_with(|| (now, stream, Arc::clone(value)));
             if now > *since + GONE {
-                return Err(format!("host {host} still has {}, which none of its tasks has needed for {} ms", print(&value.key), now - *since));
+                return Err(format!(
+                    "host {host} still has {}, which none of its tasks has needed for {} ms",
+                    print(&value.key),
+                    now - *since
+                ));
             }
         }
         Ok(())

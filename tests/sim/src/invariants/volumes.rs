@@ -73,7 +73,9 @@ impl Volumes {
     fn arrived(&mut self, named: &Named, to: NodeId) -> Found {
         let name = &named.name;
         let copy = self.copies.remove(&(to, name.clone()));
-        let Some((host, data)) = copy else { return Err(format!("volume {name} is recorded on node {}, but its data is not there", to.short())) };
+        let Some((host, data)) = copy else {
+            return Err(format!("volume {name} is recorded on node {}, but its data is not there", to.short()));
+        };
         let before = self.data.insert(named.id, Data { name: name.clone(), host, data });
         match before.filter(|before| before.data != data) {
             Some(before) => Err(format!("volume {name} moved from host {} to {host} while it was being written to", before.host)),

@@ -56,14 +56,17 @@ impl Create {
     /// Creates the context. Revokes the new certificate if the context cannot be saved or exported.
     pub(super) fn run(self, place: &Place<'_>) -> Result<(), Failure> {
         if self.export && std::io::stdout().is_terminal() {
-            return Err(Failure::usage("refusing to write the context archive to a terminal").fix("redirect the output to a file, or pipe it to: docker context import NAME -"));
+            return Err(Failure::usage("refusing to write the context archive to a terminal")
+                .fix("redirect the output to a file, or pipe it to: docker context import NAME -"));
         }
         let Some((host, port)) = &self.tls else { return self.give(socket(&place.host)?, None) };
         let papers = self.certify(place, host)?;
         let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
         self.give(format!("tcp://{address}"), Some(papers)).inspect_err(|_| drop(place.clients(|clients| clients.revoke(&self.name))))?;
         if !address.to_socket_addrs().into_iter().flatten().any(|address| TcpStream::connect_timeout(&address, TRY).is_ok()) {
-            print::words(&format!("warning: cannot connect to {address} from this host; start the daemon with --docker-addr 0.0.0.0:{port}"));
+            print::words(&format!(
+                "warning: cannot connect to {address} from this host; start the daemon with --docker-addr 0.0.0.0:{port}"
+            ));
         }
         Ok(())
     }
@@ -74,7 +77,9 @@ impl Create {
             Client { name: name.clone(), host: host.to_owned(), read_only, created: now, expires: self.ttl.map(|ttl| now.plus(ttl)) };
         place.clients(|clients| clients.add(client))?.ok_or_else(|| {
             let failure = Failure::new(code::NAME_TAKEN, format!("certificate `{name}` already exists")).exit(Exit::Conflict);
-            failure.fix(format!("choose another name, or revoke the certificate: cluster context docker revoke {name}")).note("Nothing was changed.")
+            failure
+                .fix(format!("choose another name, or revoke the certificate: cluster context docker revoke {name}"))
+                .note("Nothing was changed.")
         })
     }
 
@@ -84,7 +89,10 @@ impl Create {
             return print::bytes(&context.archive()?);
         }
         context.keep(&store::own()?)?;
-        print::words(&format!("ok  context created. To switch to it: docker context use {0}\n    For a single command: docker --context {0} COMMAND", self.name));
+        print::words(&format!(
+            "ok  context created. To switch to it: docker context use {0}\n    For a single command: docker --context {0} COMMAND",
+            self.name
+        ));
         print::data(&format!("{}\n", self.name))
     }
 }

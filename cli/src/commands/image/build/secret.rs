@@ -46,7 +46,8 @@ impl Given {
             (Some(file), _) => std::fs::read(file).map_err(|error| missing(format!("{}: {error}", file.display())))?,
             (None, variable) => {
                 let name = variable.clone().unwrap_or_default();
-                let value = std::env::var_os(&name).ok_or_else(|| missing(format!("the environment variable {} is not set", name.display())))?;
+                let value =
+                    std::env::var_os(&name).ok_or_else(|| missing(format!("the environment variable {} is not set", name.display())))?;
                 value.into_vec()
             }
         };

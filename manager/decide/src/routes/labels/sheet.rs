@@ -40,7 +40,9 @@ impl Sheet {
     }
 
     pub(super) fn number<T: FromStr>(&self, key: &str) -> Result<Option<T>, String> {
-        self.get(key).map(|value| value.parse().map_err(|_| format!("{FRONT}{key}: `{value}` is not a number in the allowed range"))).transpose()
+        self.get(key)
+            .map(|value| value.parse().map_err(|_| format!("{FRONT}{key}: `{value}` is not a number in the allowed range")))
+            .transpose()
     }
 
     pub(super) fn list(&self, key: &str) -> Vec<String> {

@@ -240,7 +240,10 @@ fn each_task_gets_instances_of_its_own_and_the_next_waits_until_one_ends() {
     let more = bed.create(2, wants_gpus("more", 1, 2));
     bed.settle();
     let error = bed.wanted(more)[0].status.error.clone().unwrap();
-    assert_eq!(error, "no suitable node: node-1 has insufficient gpu (2 requested, 0 free); node-2 has insufficient gpu (2 requested, 0 free)");
+    assert_eq!(
+        error,
+        "no suitable node: node-1 has insufficient gpu (2 requested, 0 free); node-2 has insufficient gpu (2 requested, 0 free)"
+    );
     bed.update(train, |spec| spec.mode = ServiceMode::Replicated { replicas: 1 });
     bed.settle();
     let all = [given(&bed, train), given(&bed, more)].concat();

@@ -43,7 +43,14 @@ fn each_node_says_why_not_and_what_is_missing_least() {
     let web = create(&mut bed, 2, 1, |spec| spec.task.reservation.nano_cpus = 2 * CPU);
     let table = table(&bed, Subject::Service(web));
     assert_eq!((table.waiting, table.placed, table.task.is_some()), (1, None, true));
-    assert_eq!(refusals(&table), ["node-1 is disconnected", "node-2 has insufficient CPU (2 requested, 1 free)", "node-3 has insufficient CPU (2 requested, 1 free)"]);
+    assert_eq!(
+        refusals(&table),
+        [
+            "node-1 is disconnected",
+            "node-2 has insufficient CPU (2 requested, 1 free)",
+            "node-3 has insufficient CPU (2 requested, 1 free)"
+        ]
+    );
     assert_eq!(table.remedies, ["the task needs 2 CPUs: free up 1 more on one of: node-2, node-3"]);
 }
 
@@ -58,10 +65,7 @@ fn remedies_name_labels_and_what_no_node_has() {
     let large = create(&mut bed, 2, 1, |spec| spec.task.reservation.nano_cpus = 9 * CPU);
     assert_eq!(table(&bed, Subject::Service(large)).remedies, ["add a node with 9 CPUs"]);
     let port = create(&mut bed, 3, 2, |spec| spec.ports = vec![host_port(80)]);
-    assert_eq!(
-        table(&bed, Subject::Service(port)).remedies,
-        ["set availability to active on node-2", "free port 80/tcp on node-1"]
-    );
+    assert_eq!(table(&bed, Subject::Service(port)).remedies, ["set availability to active on node-2", "free port 80/tcp on node-1"]);
     let both = create(&mut bed, 4, 1, |spec| {
         spec.task.reservation.memory = 9 << 30;
         spec.task.placement.constraints = vec!["node.labels.zone==a".parse().unwrap()];

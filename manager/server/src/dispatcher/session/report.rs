@@ -20,7 +20,9 @@ impl Session {
         for report in report.tasks {
             match read(report) {
                 Ok((id, status)) if view.task(id).is_some_and(|task| task.node == Some(self.handle.node)) => statuses.push((id, status)),
-                Ok((id, _)) => tracing::debug!(node = %self.handle.node, task = %id, "ignoring a report for a task that is not assigned to this node"),
+                Ok((id, _)) => {
+                    tracing::debug!(node = %self.handle.node, task = %id, "ignoring a report for a task that is not assigned to this node")
+                }
                 Err(error) => tracing::warn!(node = %self.handle.node, %error, "ignoring an invalid task report"),
             }
         }

@@ -157,10 +157,12 @@ impl Host {
                 Some(SecurityOption::NoNewPrivileges(is_on)) => spec.no_new_privileges = is_on,
                 Some(SecurityOption::Guard(guard, false)) => _ = spec.isolation.without.insert(guard),
                 Some(SecurityOption::Guard(_, true) | SecurityOption::Usual) => {}
-                Some(SecurityOption::Missing) => {
-                    warnings.push(format!("{option} was ignored: AppArmor and SELinux are not supported."))
+                Some(SecurityOption::Missing) => warnings.push(format!("{option} was ignored: AppArmor and SELinux are not supported.")),
+                None => {
+                    return Err(Fault::bad(format!(
+                        "invalid --security-opt {option:.40}: the supported seccomp profiles are `builtin` and `unconfined`"
+                    )));
                 }
-                None => return Err(Fault::bad(format!("invalid --security-opt {option:.40}: the supported seccomp profiles are `builtin` and `unconfined`"))),
             }
         }
         Ok(())

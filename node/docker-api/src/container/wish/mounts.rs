@@ -57,7 +57,8 @@ pub(super) fn add(host: &Host, wish: &mut Wish, warnings: &mut Vec<String>) -> R
     let following =
         modes.chain(host.mounts.iter().map(|given| given.bind_options.propagation.as_str())).find(|mode| FOLLOWING.contains(mode));
     warnings.extend(
-        following.map(|mode| format!("{mode} propagation was ignored: the container does not see mounts that the host adds after it starts.")),
+        following
+            .map(|mode| format!("{mode} propagation was ignored: the container does not see mounts that the host adds after it starts.")),
     );
     for text in &host.binds {
         put(wish, bind(text)?, false)?;
@@ -121,7 +122,9 @@ fn bind(text: &str) -> Result<Mount, Fault> {
 fn usual(mode: &str) -> Result<(), Fault> {
     match mode {
         _ if USUAL.contains(&mode) || FOLLOWING.contains(&mode) => Ok(()),
-        "shared" | "rshared" => Err(Fault::refused(format!("mount propagation between host and container is not supported; remove `{mode}`"))),
+        "shared" | "rshared" => {
+            Err(Fault::refused(format!("mount propagation between host and container is not supported; remove `{mode}`")))
+        }
         _ => Err(Fault::bad(format!("invalid mode: {mode}"))),
     }
 }
@@ -153,7 +156,9 @@ impl GivenMount {
             "bind" if !self.source.starts_with('/') => return Err(wrong("the source must be an absolute path")),
             "bind" => usual(&self.bind_options.propagation).map(|()| MountKind::Bind { source: self.source.clone() })?,
             "volume" if !subpath.is_empty() => return Err(wrong("volume subpaths are not supported; mount the whole volume")),
-            "volume" if !["", "local"].contains(&driver_config.name.as_str()) => return Err(wrong("only the `local` volume driver is supported")),
+            "volume" if !["", "local"].contains(&driver_config.name.as_str()) => {
+                return Err(wrong("only the `local` volume driver is supported"));
+            }
             "volume" => MountKind::Volume(VolumeMount {
                 name: self.source.clone(),
                 no_copy: *no_copy,

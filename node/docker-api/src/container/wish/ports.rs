@@ -37,7 +37,9 @@ pub(super) fn read(host: &Host, exposed: &Map<String, Value>, warnings: &mut Vec
 impl Binding {
     fn port(&self, inside: &str) -> Result<Option<PublishedPort>, Fault> {
         let number = |text: &str| {
-            text.parse().map_err(|_| Fault::bad(format!("invalid port specification: {text:?}: specify a single port, or omit it to get a random one")))
+            text.parse().map_err(|_| {
+                Fault::bad(format!("invalid port specification: {text:?}: specify a single port, or omit it to get a random one"))
+            })
         };
         let (target, protocol) = match inside.split_once('/').unwrap_or((inside, "tcp")) {
             (target, "tcp") => (number(target)?, Protocol::Tcp),

@@ -70,7 +70,9 @@ impl Needs {
             let mut scene = match base {
                 Base::Scratch => Scene::new(&recipe, &options, None).map_err(wrong)?,
                 Base::Image(name) => Scene::new(&recipe, &options, Some(needs.image(&supply, &name).await?)).map_err(wrong)?,
-                Base::Stage(other) => scenes.get(&other).ok_or_else(|| Fault::bad("a build stage cannot be based on a later stage"))?.next_stage(),
+                Base::Stage(other) => {
+                    scenes.get(&other).ok_or_else(|| Fault::bad("a build stage cannot be based on a later stage"))?.next_stage()
+                }
             };
             for instruction in scene.triggers().map_err(wrong)?.iter().chain(&recipe.stages[place].instructions) {
                 let others = needs.note(&scene.take(instruction).map_err(wrong)?.step);

@@ -57,7 +57,9 @@ impl Control {
             // Results are always fully evaluated already.
             "frontend.LLBBridge/Evaluate" => one(request, |Nothing {}| async { Ok(Nothing {}) }).await,
             "frontend.LLBBridge/Return" => one(request, |end| async move { this.job(build).end(end).await }).await,
-            other => Status::unimplemented(lacking(other, "it only builds images from Dockerfiles, as in `docker build .`").message).into_http(),
+            other => {
+                Status::unimplemented(lacking(other, "it only builds images from Dockerfiles, as in `docker build .`").message).into_http()
+            }
         })
     }
 

@@ -97,12 +97,12 @@ fn check(solve: &Solve, make: &Make) -> Result<(), Fault> {
     let cache = solve.cache.clone().unwrap_or_default();
     let is_graph = make.graph.as_ref().is_some_and(|graph| !graph.steps.is_empty());
     let refusals = [
+        (is_graph || make.frontend != "dockerfile.v0", "other frontends or LLB graphs", "build from a Dockerfile, without BUILDKIT_SYNTAX"),
         (
-            is_graph || make.frontend != "dockerfile.v0",
-            "other frontends or LLB graphs",
-            "build from a Dockerfile, without BUILDKIT_SYNTAX",
+            !make.inputs.is_empty(),
+            "using one build as the context of another",
+            "build that image first, and reference it in FROM or COPY --from",
         ),
-        (!make.inputs.is_empty(), "using one build as the context of another", "build that image first, and reference it in FROM or COPY --from"),
         (!cache.exports.is_empty(), "--cache-to and BUILDKIT_INLINE_CACHE", NO_CACHE),
         (solve.policy.is_some(), "source policies", "build without them"),
     ];

@@ -86,7 +86,8 @@ impl Sessions {
         gone: CancellationToken,
     ) {
         let mut connection = Some(connection);
-        let dial = tower::service_fn(move |_| std::future::ready(connection.take().ok_or_else(|| io::Error::other("the session has ended"))));
+        let dial =
+            tower::service_fn(move |_| std::future::ready(connection.take().ok_or_else(|| io::Error::other("the session has ended"))));
         let Ok(channel) = Endpoint::from_static("http://session").connect_with_connector(dial).await else { return };
         let is_new =
             |all: &mut BTreeMap<String, Session>| !all.contains_key(&id) && all.insert(id.clone(), Session { channel, key }).is_none();

@@ -24,7 +24,9 @@ impl<'a> Source<'a> {
     pub(super) async fn open(engine: &'a Engine, order: &'a Order, session: &'a Session, progress: &Progress) -> Result<Self, Fault> {
         let uploaded = match order.upload.as_deref().map(|address| address.strip_prefix("http://buildkit-session")) {
             None => None,
-            Some(None) => return Err(lacking("remote build contexts", "clone or download the context, and build from the local directory")),
+            Some(None) => {
+                return Err(lacking("remote build contexts", "clone or download the context, and build from the local directory"));
+            }
             Some(Some(path)) => {
                 Some(progress.step("load remote build context", async { Unpacked::of(engine, session.upload(path).await?).await }).await?)
             }

@@ -205,7 +205,8 @@ impl Transfer {
             }
             let packet = next(&mut self.packets, DATA).await?;
             let file = self.coming.get_mut(&packet.file).ok_or_else(changed)?;
-            file.left = file.left.checked_sub(packet.data.len() as u64).ok_or_else(|| io::Error::other("a file grew during the transfer"))?;
+            file.left =
+                file.left.checked_sub(packet.data.len() as u64).ok_or_else(|| io::Error::other("a file grew during the transfer"))?;
             file.is_over = packet.data.is_empty();
             file.bytes.extend(packet.data);
         }
@@ -217,7 +218,9 @@ impl Transfer {
 async fn next(packets: &mut Streaming<Packet>, kind: i32) -> io::Result<Packet> {
     match packets.message().await.map_err(|status| io::Error::other(broken(status).message))? {
         Some(packet) if packet.kind == kind => Ok(packet),
-        Some(packet) => Err(io::Error::other(format!("the client failed to send the build context: {}", String::from_utf8_lossy(&packet.data)))),
+        Some(packet) => {
+            Err(io::Error::other(format!("the client failed to send the build context: {}", String::from_utf8_lossy(&packet.data))))
+        }
         None => Err(io::Error::other("the client stopped sending the build context")),
     }
 }

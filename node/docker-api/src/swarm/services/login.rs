@@ -36,7 +36,8 @@ async fn set(client: &Client, registry: &str, user: String, password: String) ->
         }
         return Err(Failure::usage(format!("the cluster is already logged in as {}", other.user)));
     }
-    let news = format!("the cluster is now logged in to {registry} as {user} for all services; to undo this, run `cluster logout {registry}`");
+    let news =
+        format!("the cluster is now logged in to {registry} as {user} for all services; to undo this, run `cluster logout {registry}`");
     let request = pb::SetLoginRequest { registry: registry.to_owned(), user, password, request_id: request_id(), helper: String::new() };
     answer(client.images().set_login(request)).await?;
     Ok(known.is_none().then_some(news))

@@ -69,7 +69,9 @@ impl Registry {
                 let reason = match (is_registry, challenges.is_empty()) {
                     (false, _) => format!("it redirected to {}, which returned 401 Unauthorized", authority(url)),
                     (true, true) => "it returned 401 Unauthorized without a supported authentication challenge".to_owned(),
-                    (true, false) => format!("it returned 401 Unauthorized and no credentials are stored; log in with: cluster login {}", self.name),
+                    (true, false) => {
+                        format!("it returned 401 Unauthorized and no credentials are stored; log in with: cluster login {}", self.name)
+                    }
                 };
                 return Err(self.refused(reason).into());
             }

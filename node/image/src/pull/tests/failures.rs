@@ -94,5 +94,8 @@ async fn mirrors_are_tried_in_order_and_never_get_the_registrys_password() {
     drop(origin);
     tokio::task::yield_now().await;
     let error = store.look_up(&image).await.unwrap_err().to_string();
-    assert!(error.contains(&limited.address) && error.contains("429"), "the error should come from the only server that responded: {error}");
+    assert!(
+        error.contains(&limited.address) && error.contains("429"),
+        "the error should come from the only server that responded: {error}"
+    );
 }

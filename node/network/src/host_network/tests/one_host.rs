@@ -88,7 +88,10 @@ fn a_container_answers_at_its_address_and_at_its_published_port() {
     let inside = Place::at(&attachment.netns);
     assert!(inside.ask((HOST, published)).is_some(), "the container reaches its own published port");
     assert!(machine.place.ask((Ipv4Addr::LOCALHOST, 8090)).is_some(), "a port published on 127.0.0.1 is reachable there");
-    assert!(machine.place.ask((HOST, 8090)).is_none() && inside.ask((HOST, 8090)).is_none(), "a port published on 127.0.0.1 is not reachable elsewhere");
+    assert!(
+        machine.place.ask((HOST, 8090)).is_none() && inside.ask((HOST, 8090)).is_none(),
+        "a port published on 127.0.0.1 is not reachable elsewhere"
+    );
     assert!(inside.sh("ip link show eth0").contains("mtu 1450"));
     drop((server, inside));
     machine.run(async move {

@@ -94,7 +94,8 @@ impl Way {
                 }
             }
             Transport::Udp => {
-                let there = lookup_host(place).await?.next().ok_or_else(|| io::Error::other(format!("{place} does not resolve to an address")))?;
+                let there =
+                    lookup_host(place).await?.next().ok_or_else(|| io::Error::other(format!("{place} does not resolve to an address")))?;
                 let socket = UdpSocket::bind(if there.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).await?;
                 socket.connect(there).await?;
                 Self::Udp(socket)
