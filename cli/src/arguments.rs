@@ -10,8 +10,8 @@ use crate::commands::{
     join_token, leave, login, logout, logs, network, node, port_forward, rebalance, recover, registry, rollout, route, secret, service,
     stack, stats, status, system, token, top, uninstall, unlock, unlock_key, update, upgrade, volume, why,
 };
-use crate::setup::Successor;
 use crate::target::{Said, environment};
+use cluster_install::Successor;
 
 /// Runs containers on many hosts: services that are kept running, scaled and healed.
 #[derive(Debug, Parser)]

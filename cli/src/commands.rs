@@ -34,6 +34,7 @@ pub(crate) mod rollout;
 pub(crate) mod route;
 pub(crate) mod secret;
 pub(crate) mod service;
+pub(crate) mod setup;
 pub(crate) mod stack;
 pub(crate) mod stats;
 pub(crate) mod status;

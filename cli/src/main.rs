@@ -76,10 +76,10 @@ fn run(arguments: Arguments) -> Result<Exit, Failure> {
         Command::Context(context) => context.run(&said, identity.as_deref())?,
         Command::Config(config) if config.prints() => config.print()?,
         Command::Dial => runtime()?.block_on(commands::dial::run(said))?,
-        Command::Setup => runtime()?.block_on(setup::there::run())?,
+        Command::Setup => runtime()?.block_on(commands::setup::run()),
         Command::Successor(successor) => runtime()?.block_on(successor.run())?,
-        Command::Halt => runtime()?.block_on(setup::halt())?,
-        Command::StopContainers { data_dir } => runtime()?.block_on(setup::stop_containers(data_dir))?,
+        Command::Halt => runtime()?.block_on(cluster_install::halt())?,
+        Command::StopContainers { data_dir } => runtime()?.block_on(cluster_install::stop_containers(data_dir))?,
         Command::Uninstall(uninstall) => runtime()?.block_on(uninstall.run())?,
         Command::Init(init) if init.machine.is_some() => runtime()?.block_on(init.run_on())?,
         command => {

@@ -5,8 +5,8 @@ use std::path::Path;
 use cluster_api::Credentials;
 use cluster_api::status::code;
 use cluster_client::{Exit, Failure, Host, Proof, Target};
-use cluster_daemon::config::DEFAULT_DATA_DIR;
-use cluster_daemon::{IdentityStore, Keyring};
+use cluster_host::config::DEFAULT_DATA_DIR;
+use cluster_membership::{IdentityStore, Keyring};
 use cluster_types::AccessToken;
 use cluster_types::token::InvalidToken;
 

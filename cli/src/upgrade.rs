@@ -4,6 +4,6 @@ mod build;
 mod builds;
 mod host;
 
-pub(crate) use build::{Build, hex};
+pub(crate) use build::Build;
 pub(crate) use builds::Builds;
 pub(crate) use host::Host;

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use cluster_client::Failure;
-use cluster_daemon::DaemonError;
-use cluster_daemon::config::{LogFormat, RuntimeKind, Settings};
+use cluster_host::DaemonError;
+use cluster_host::config::{LogFormat, RuntimeKind, Settings};
 
 /// Flags of `daemon`. Each wins over the file, the file over the default.
 #[derive(Debug, Args)]
@@ -114,6 +114,6 @@ fn whole(path: PathBuf) -> PathBuf {
     std::path::absolute(&path).unwrap_or(path)
 }
 
-fn wrong(error: cluster_daemon::config::ConfigError) -> Failure {
+fn wrong(error: cluster_host::config::ConfigError) -> Failure {
     Failure::new("E0203", error.to_string().trim_end()).note("The daemon was not started.")
 }

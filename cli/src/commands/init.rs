@@ -7,7 +7,8 @@ use cluster_types::Subnet;
 
 use super::unlock_key::advice;
 use crate::print;
-use crate::setup::{Access, Ask, First, Machines, Part, Standing};
+use crate::setup::{Access, Machines};
+use cluster_client::setup::{Ask, First, Part, Standing};
 
 /// Flags of `init`.
 #[derive(Debug, Args)]

@@ -5,7 +5,8 @@ use cluster_client::{Destination, Failure};
 
 use crate::commands::each::Each;
 use crate::print;
-use crate::setup::{Access, Ask, Machines, there};
+use crate::setup::{Access, Machines};
+use cluster_client::setup::Ask;
 
 /// Flags of `uninstall`.
 #[derive(Debug, Args)]
@@ -31,7 +32,7 @@ impl Uninstall {
             machine.link.close().await;
         }
         if !here.is_empty() {
-            each.note(there::remove_here(self.force, &|line| print::words(&line.text(""))).await);
+            each.note(cluster_install::uninstall(self.force, &|line| print::words(&line.text(""))).await);
         }
         each.end()
     }

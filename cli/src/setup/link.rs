@@ -8,8 +8,8 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout};
 use tokio::task::JoinHandle;
 
-use super::{Ask, FRESH, Line, PROGRAM, Standing, Told, Via};
 use crate::upgrade::Builds;
+use cluster_client::setup::{Ask, FRESH, Line, PROGRAM, Standing, Told, Via};
 
 /// What the shell there says first; whatever comes before is somebody's greeting.
 const GREETING: &str = "cluster-setup ";

@@ -9,9 +9,9 @@ use cluster_client::{Destination, Failure};
 use futures::future::join_all;
 
 use super::link::Link;
-use super::{Ask, Part, Standing};
 use crate::print;
 use crate::upgrade::Builds;
+use cluster_client::setup::{Ask, Part, Standing};
 
 /// Flags of the commands that set machines up over ssh.
 #[derive(Debug, Args)]

@@ -3,8 +3,8 @@
 use std::io::Read;
 use std::path::Path;
 
-use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
+use cluster_client::setup::hex;
 use cluster_client::{Exit, Failure};
 use flate2::read::GzDecoder;
 
@@ -38,11 +38,6 @@ impl Build {
             PROCESSORS.iter().find(|(number, _)| program.get(PROCESSOR) == Some(number)).map_or("another processor", |(_, name)| name);
         Ok(Self { digest: hex(&program), processor: processor.to_owned(), program: program.into() })
     }
-}
-
-/// SHA-256, hexadecimal.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// A version is no file: there is no place yet that versions come from.

@@ -11,7 +11,7 @@ use cluster_types::{NodeState, TaskId, TaskState};
 use super::Build;
 use crate::print;
 use crate::render::age::took;
-use crate::setup::{Running, SLOW_START};
+use cluster_client::setup::{Running, SLOW_START};
 
 /// How long a host may take to be as it was. Its own watch gives a build up before.
 const TIMEOUT: Duration = SLOW_START.saturating_add(Duration::from_secs(60));

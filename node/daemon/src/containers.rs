@@ -11,32 +11,47 @@ use cluster_router::Routers;
 use cluster_runtime::{EmbeddedConfig, EmbeddedRuntime, FakeRuntime, LogLimits, Runtime, ShimCommand};
 use cluster_standalone::{Plain, PlainConfig};
 
-use crate::config::{CERTIFICATE_DIRS, DaemonConfig, RuntimeKind};
 use crate::data_path::HostDataPath;
-use crate::error::DaemonError;
-use crate::registry::OwnRegistry;
-use crate::{pool, requirements, store};
+use crate::successor::Successor;
+use cluster_distribution::{ImageService, OwnRegistry, tags};
+use cluster_host::config::{CERTIFICATE_DIRS, DaemonConfig, RuntimeKind};
+use cluster_host::error::DaemonError;
+use cluster_host::{pool, requirements};
+use cluster_membership::Engine;
+use cluster_types::REGISTRY_PORT;
 
 /// How often it is looked whether the disk gets full.
 const LOOK_AGAIN: Duration = Duration::from_secs(60);
 
 /// What runs containers here, and what they need.
+#[derive(Clone)]
 pub(crate) struct Containers {
     pub(crate) runtime: Arc<dyn Runtime>,
-    /// None with the fake runtime.
-    pub(crate) images: Option<ImageStore>,
-    /// None with the fake runtime.
-    pub(crate) builder: Option<Builder>,
-    /// None with the fake runtime.
-    pub(crate) registry: Option<Arc<OwnRegistry>>,
-    /// Those of no service. None with the fake runtime.
+    /// The image store, the builder and the registry. The fake runtime has none.
+    pub(crate) images: Option<ImageService>,
+    /// The standalone containers. The fake runtime has none.
     pub(crate) plain: Option<Arc<Plain>>,
-    /// Answers to callers from afar.
+    /// Handles remote requests for images and disk usage.
     pub(crate) store: Arc<dyn Store>,
-    /// None with the fake runtime.
+    /// The container network. The fake runtime has none.
     pub(crate) network: Option<HostNetwork>,
-    /// Carries the network views out.
+    /// Applies network views.
     pub(crate) data_path: Arc<dyn DataPath>,
+}
+
+impl Containers {
+    /// Returns the services that the agent and the manager use.
+    pub(crate) fn engine(&self, config: &DaemonConfig) -> Engine {
+        Engine {
+            runtime: Arc::clone(&self.runtime),
+            network: self.network.clone(),
+            data_path: Arc::clone(&self.data_path),
+            store: Arc::clone(&self.store),
+            successor: Arc::new(Successor::of(config)),
+            tags: self.images.as_ref().map(|images| tags::resolver(images.builder.images.clone(), Arc::clone(&images.registry))),
+            registry_port: self.images.as_ref().map(|_| REGISTRY_PORT),
+        }
+    }
 }
 
 /// Opens the runtime; with real containers also images, network and name service.
@@ -48,7 +63,7 @@ pub(crate) async fn open(config: &DaemonConfig) -> Result<Containers, DaemonErro
         RuntimeKind::Fake => {
             let runtime = Arc::new(FakeRuntime::default());
             let (store, data_path) = (Arc::new(NoStore), Arc::new(NoDataPath));
-            Ok(Containers { runtime, images: None, builder: None, registry: None, plain: None, store, network: None, data_path })
+            Ok(Containers { runtime, images: None, plain: None, store, network: None, data_path })
         }
         RuntimeKind::Embedded => embedded(config).await,
     }
@@ -76,7 +91,7 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
         network: Some(network.clone()),
         shim: ShimCommand::default(),
         log: LogLimits::default(),
-        docker: Some(crate::docker_access::sockets(config)),
+        docker: Some(cluster_docker_api::listeners::sockets(config)),
     };
     let runtime = EmbeddedRuntime::open(settings).await.map_err(DaemonError::host("opening the runtime"))?;
     let (dir, host_subnets) = (config.data_dir.join("plain"), pool::subnets_of_host);
@@ -87,14 +102,14 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
     let data_path = Arc::new(HostDataPath::start(network.clone(), Routers::find(config.socket.with_extension("routers")).await));
     let builder = Builder { images: images.clone(), shim: ShimCommand::default(), tag, turns: Turns::default() };
     builder.clear().await.map_err(DaemonError::host("ending what builds have left"))?;
-    let store = Arc::new(store::Store {
+    let store = Arc::new(cluster_distribution::Store {
         builder: builder.clone(),
         runtime: runtime.clone(),
         registry: Arc::clone(&registry),
         socket: config.socket.clone(),
     });
-    let (images, builder, registry, network) = (Some(images), Some(builder), Some(registry), Some(network));
-    Ok(Containers { runtime: Arc::new(runtime), images, builder, registry, plain, store, network, data_path })
+    let (images, network) = (Some(ImageService { builder, registry }), Some(network));
+    Ok(Containers { runtime: Arc::new(runtime), images, plain, store, network, data_path })
 }
 
 /// Removes unused images while the disk is nearly full, whatever filled it. Gives back the memory that builds and pushes have freed.

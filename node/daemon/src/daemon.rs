@@ -2,73 +2,29 @@
 //! on SIGTERM or SIGINT. Containers keep running, unless the host is shutting down.
 
 use std::cell::Cell;
-use std::fs::{self, File};
+use std::fs;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
+use cluster_api::Identity;
 use cluster_api::guard::{GuardLayer, Standing};
-use cluster_api::status::code;
-use cluster_api::{ApiError, Identity, Kind};
+use cluster_distribution::{OwnRegistry, Place};
+use cluster_host::config::LogFormat;
+use cluster_host::{DaemonConfig, DaemonError, files, machine, socket};
+use cluster_membership::{Host, Membership, autolock, leases, readdress, renewal};
+use cluster_metrics::Sources;
 use cluster_runtime::{allocator, open_files};
 use cluster_types::UnlockKey;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use tokio::net::UnixListener;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
-use tonic::Status;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::Server;
 
-use crate::config::{DaemonConfig, LogFormat};
-use crate::error::DaemonError;
-use crate::gate::Gate;
-use crate::host::Host;
-use crate::identity_store::{IdentityStore, private_directory};
-use crate::keyring::Keyring;
+use crate::containers::{self, Containers};
 use crate::local::Local;
-use crate::lock::Freed;
-use crate::member::Member;
-use crate::{bequest, containers, docker, leave, lock, machine, metrics, readdress, renewal, shutdown, shutdown_unit, socket};
-
-/// What the socket answers for the managers' part while this node is none.
-fn no_manager() -> Status {
-    let error = ApiError::new(Kind::Precondition, code::NO_CLUSTER, "this node is not a manager");
-    error.hint("ask a manager, with -H HOST:PORT or on its own host; `cluster init` makes a cluster, `cluster join` enters one").into()
-}
-
-/// How long open calls may take to end when the daemon stops.
-pub(crate) const FAREWELL: Duration = Duration::from_secs(2);
-
-/// A running daemon.
-pub(crate) struct Daemon {
-    pub(crate) host: Host,
-    /// The membership; its lock is held through init, join, leave and renewal, so that they never meet.
-    pub(crate) member: Mutex<Option<Member>>,
-    /// Counts how often the membership began, ended or changed its role, for those who follow it.
-    changed: watch::Sender<u64>,
-}
-
-impl Daemon {
-    /// Hears when the membership began, ended or changed its role.
-    pub(crate) fn changes(&self) -> watch::Receiver<u64> {
-        self.changed.subscribe()
-    }
-
-    /// This host is in another cluster than before.
-    pub(crate) fn entered(&self) {
-        self.membership_changed();
-        if let Some(registry) = &self.host.containers.registry {
-            registry.bring_all();
-        }
-    }
-
-    /// Tells those who follow the membership to look again.
-    pub(crate) fn membership_changed(&self) {
-        self.changed.send_modify(|count| *count += 1);
-    }
-}
+use crate::{docker, key_handoff, shutdown, shutdown_unit};
 
 /// Runs a daemon until it is told to end.
 ///
@@ -81,13 +37,13 @@ pub fn run(config: DaemonConfig) -> Result<(), DaemonError> {
         tracing::warn!(%error, "the limit of open files stays as it is");
     }
     // Before anything that has children.
-    let key = bequest::take();
+    let key = key_handoff::take();
     // Another file may have its name at the end.
     let program = fs::read_link("/proc/self/exe").map_err(DaemonError::host("finding this program"))?;
     allocator::limit_arenas();
     let runtime = tokio::runtime::Runtime::new().map_err(DaemonError::host("starting the async runtime"))?;
     let result = runtime.block_on(serve(config, key));
-    runtime.shutdown_timeout(FAREWELL);
+    runtime.shutdown_timeout(socket::DRAIN_TIMEOUT);
     match result? {
         Ending::Stop => Ok(()),
         Ending::Succeed(key) => Err(succeed(&program, key)),
@@ -116,7 +72,7 @@ enum Ending {
 fn succeed(program: &Path, key: Option<UnlockKey>) -> DaemonError {
     let mut next = std::process::Command::new(program);
     next.args(std::env::args_os().skip(1));
-    if let Some(Err(error)) = key.map(|key| bequest::leave(&mut next, key)) {
+    if let Some(Err(error)) = key.map(|key| key_handoff::leave(&mut next, key)) {
         tracing::warn!(%error, "the next build must be unlocked by hand");
     }
     if let Err(error) = open_files::restore(std::process::id()) {
@@ -137,48 +93,35 @@ fn start_log(format: LogFormat) {
 }
 
 async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<Ending, DaemonError> {
-    private_directory(&config.data_dir).map_err(DaemonError::host("opening the data directory"))?;
-    let _lock = lock(&config)?;
+    files::private_directory(&config.data_dir).map_err(DaemonError::host("opening the data directory"))?;
+    let _lock = files::lock(&config)?;
     let listener = socket::listen(&config.socket).map_err(DaemonError::host("opening the socket"))?;
     let containers = containers::open(&config).await?;
     shutdown_unit::install(&config.data_dir);
-    let keyring = Keyring::open(&config.data_dir).map_err(DaemonError::host("reading this manager's keyring"))?;
-    let identities = IdentityStore::new(&config.data_dir, &keyring);
-    let host = Host { config, containers, identities, keyring, control: Gate::closed(no_manager) };
-    // Before the lock: `docker swarm unlock` opens it too.
-    let _docker = docker::open(&host).await?;
-    if let Some(ending) = open(&host, &listener, key).await? {
+    let host = Host::open(config.clone(), containers.engine(&config))?;
+    // This comes before the lock, because `docker swarm unlock` can open it too.
+    let _docker = docker::open(&config, &containers).await?;
+    if let Some(ending) = autolock::unlock(&host, &listener, key, end_signal()).await? {
         return Ok(ending);
     }
-    let stored = host.identities.load().map_err(DaemonError::host("reading this node's identity"))?;
-    let member = match stored {
-        Some(identity) => Some(Member::resume(&host, identity).await?),
-        None => None,
-    };
-    let daemon = Arc::new(Daemon { host, member: Mutex::new(member), changed: watch::Sender::new(0) });
-    if let Some(registry) = &daemon.host.containers.registry {
-        registry.start(&daemon);
-    }
-    let _lender = crate::lender::start(&daemon);
-    let _monitors = match daemon.host.config.metrics {
-        Some(address) => Some(metrics::open(address, Arc::clone(&daemon)).await?),
-        None => None,
-    };
-    let keeper = tokio::spawn(keep_certificate(Arc::clone(&daemon)));
-    let follower = tokio::spawn(readdress::follow(Arc::clone(&daemon)));
-    let routes = daemon.host.control.routes(Local::routes(Arc::clone(&daemon)));
+    let membership = resume(host, &containers).await?;
+    let _leases = containers.plain.clone().map(|plain| leases::start(&membership, plain));
+    let _metrics = serve_metrics(&membership, &containers).await?;
+    let keeper = tokio::spawn(renewal::keep_certificate(Arc::clone(&membership)));
+    let follower = tokio::spawn(readdress::follow(Arc::clone(&membership)));
+    let routes = membership.host.control.routes(Local::routes(Arc::clone(&membership), containers.clone()));
     // Nobody comes over the socket with a certificate, so there is nobody to turn away.
     let server = Server::builder().layer(GuardLayer::new(Arc::new(|_, _: Option<&Identity>| Standing::Removed))).add_routes(routes);
     ready();
     let stop = CancellationToken::new();
     let served = server.serve_with_incoming_shutdown(socket::connections(listener), stop.cancelled());
-    let ended = ended(&daemon);
+    let ended = membership.failure();
     // Calls may go on for ever, `service logs --follow` say: they are given a moment to end, not more.
     let ending = Cell::new(Ending::Stop);
     let told = async {
         ending.set(end_signal().await);
         stop.cancel();
-        tokio::time::sleep(FAREWELL).await;
+        tokio::time::sleep(socket::DRAIN_TIMEOUT).await;
     };
     let result = tokio::select! {
         served = served => served.map_err(DaemonError::host("serving the socket")),
@@ -191,46 +134,53 @@ async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<Ending, D
     }
     keeper.abort();
     follower.abort();
-    let member = daemon.member.lock().await.take();
     if ending.get() == Ending::Stop && machine::is_going_down().await {
-        shutdown::shut_down(&daemon.host, member).await;
-    } else if let Some(member) = member {
-        member.part(&daemon.host).await;
+        shutdown::shut_down(&membership, containers.runtime.as_ref()).await;
+    } else {
+        membership.stop().await;
     }
-    let _ = fs::remove_file(&daemon.host.config.socket);
-    let key = daemon.host.keyring.unlock_key();
+    let _ = fs::remove_file(&config.socket);
+    let key = membership.host.keyring.unlock_key();
     result.map(|()| if ending.get() == Ending::Stop { Ending::Stop } else { Ending::Succeed(key) })
 }
 
-/// Opens this manager's keyring, with what the last build has left or what people bring. Gives how the daemon ends when it is to end first.
-async fn open(host: &Host, listener: &UnixListener, key: Option<UnlockKey>) -> Result<Option<Ending>, DaemonError> {
-    let has_seat = host.identities.has_seat().map_err(DaemonError::host("reading this node's identity"))?;
-    if !has_seat {
-        // Of a seat that was given up, or never taken, when the daemon was killed.
-        host.keyring.forget().map_err(DaemonError::host("removing an old keyring"))?;
+/// Resumes the stored membership, and starts the registry, which follows it.
+async fn resume(host: Host, containers: &Containers) -> Result<Arc<Membership>, DaemonError> {
+    let registry = containers.images.as_ref().map(|images| Arc::clone(&images.registry));
+    let publisher = registry.clone();
+    let membership = Arc::new(Membership::resume(host, move || publisher.iter().for_each(OwnRegistry::bring_all)).await?);
+    if let Some(registry) = registry {
+        registry.start();
+        tokio::spawn(update_registry(Arc::clone(&membership), registry));
     }
-    if !host.keyring.is_locked() || key.is_some_and(|key| host.keyring.unlock(key).is_ok()) {
-        return Ok(None);
-    }
-    let listener = socket::again(listener).map_err(DaemonError::host("opening the socket"))?;
-    let freed = tokio::select! {
-        freed = lock::wait(&host.keyring, listener) => freed?,
-        ending = end_signal() => return Ok(Some(ending)),
-    };
-    if freed == Freed::Abandoned {
-        tracing::warn!("this manager is given up without its key: this host is in no cluster now");
-        leave::vanish(host).await;
-    }
-    Ok(None)
+    Ok(membership)
 }
 
-/// One daemon for each data directory.
-pub(crate) fn lock(config: &DaemonConfig) -> Result<File, DaemonError> {
-    let step = "locking the data directory";
-    let file = File::create(config.data_dir.join("lock")).map_err(DaemonError::host(step))?;
-    let held = rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive);
-    held.map_err(|_| DaemonError::Host { step, reason: format!("another daemon uses {}", config.data_dir.display()) })?;
-    Ok(file)
+/// Gives the registry the node's credentials and addresses whenever the membership changes.
+async fn update_registry(membership: Arc<Membership>, registry: Arc<OwnRegistry>) {
+    let mut changes = membership.changes();
+    changes.mark_changed();
+    while changes.changed().await.is_ok() {
+        let node = membership.node().await;
+        registry.set_node(node.map(|node| Place {
+            credentials: node.credentials,
+            address: node.advertise.ip(),
+            managers: node.managers,
+            agent: node.agent,
+        }));
+    }
+}
+
+/// Starts the metrics endpoint, if an address is configured for it.
+async fn serve_metrics(membership: &Arc<Membership>, containers: &Containers) -> Result<Option<AbortOnDropHandle<()>>, DaemonError> {
+    let Some(address) = membership.host.config.metrics else { return Ok(None) };
+    let sources = Sources {
+        membership: Arc::clone(membership),
+        runtime: Arc::clone(&containers.runtime),
+        images: containers.images.as_ref().map(|images| images.builder.images.clone()),
+        data_path: Arc::clone(&containers.data_path),
+    };
+    cluster_metrics::open(address, sources).await.map(Some)
 }
 
 fn ready() {
@@ -251,62 +201,4 @@ async fn end_signal() -> Ending {
     };
     tracing::info!(?ending, "the daemon is stopping");
     ending
-}
-
-/// Ends when a part of this node has stopped by itself, with the reason: the next daemon starts it anew, from what is on disk.
-async fn ended(daemon: &Daemon) -> String {
-    let mut changed = daemon.changed.subscribe();
-    loop {
-        changed.borrow_and_update();
-        let stopping = daemon.member.lock().await.as_ref().map(Member::stopped);
-        tokio::select! {
-            () = async { stopping.unwrap_or_else(|| Box::pin(std::future::pending())).await } => {}
-            _ = changed.changed() => continue,
-        }
-        // Leaving and demotion stop parts too, on purpose and under the lock.
-        if let Some(reason) = daemon.member.lock().await.as_ref().and_then(Member::broken) {
-            return reason;
-        }
-    }
-}
-
-/// Renews the certificate in time, and at once when the managers say that the role changed.
-async fn keep_certificate(daemon: Arc<Daemon>) {
-    let mut changed = daemon.changed.subscribe();
-    let mut failures = 0;
-    loop {
-        changed.borrow_and_update();
-        let Some((wait, wanted)) = next_renewal(&daemon).await else {
-            drop(changed.changed().await);
-            continue;
-        };
-        tokio::select! {
-            () = tokio::time::sleep(wait) => {}
-            () = wanted => {}
-            _ = changed.changed() => continue,
-        }
-        let renewed = match daemon.member.lock().await.as_mut() {
-            Some(member) => member.renew(&daemon.host).await,
-            None => Ok(()),
-        };
-        match renewed {
-            Ok(()) => {
-                failures = 0;
-                daemon.membership_changed();
-            }
-            Err(error) => {
-                tracing::warn!(%error, "the certificate could not be renewed, or its role not be taken up; trying again");
-                tokio::time::sleep(renewal::pause(failures)).await;
-                failures += 1;
-            }
-        }
-    }
-}
-
-async fn next_renewal(daemon: &Daemon) -> Option<(Duration, impl Future<Output = ()> + use<>)> {
-    let member = daemon.member.lock().await;
-    let member = member.as_ref()?;
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    Some((renewal::wait(&member.credentials.identity(), now, rand::random()), member.renewal_wanted()))
 }

@@ -14,7 +14,7 @@ use futures::StreamExt as _;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::names::Names;
+use crate::dns::Names;
 
 /// This host's data path.
 pub(crate) struct HostDataPath {

@@ -4,22 +4,24 @@ use cluster_api::pb;
 use cluster_network::health::{Check, Outcome};
 use cluster_types::{NodeNetwork, REGISTRY_PORT};
 
-use crate::error::DaemonError;
-use crate::host::Host;
-use crate::{names, requirements};
+use crate::containers::Containers;
+use crate::dns;
+use cluster_host::DaemonConfig;
+use cluster_host::error::DaemonError;
+use cluster_host::requirements;
 
 /// The ports of HTTP routes.
 const ROUTE_PORTS: [u16; 2] = [80, 443];
 
 /// Runs all checks. `status` is the daemon's current status.
-pub(crate) async fn diagnose(host: &Host, status: pb::StatusResponse) -> pb::DiagnoseResponse {
+pub(crate) async fn diagnose(config: &DaemonConfig, containers: &Containers, status: pb::StatusResponse) -> pb::DiagnoseResponse {
     let mut checks = vec![session(&status)];
-    match &host.containers.network {
+    match &containers.network {
         Some(network) => {
             checks.insert(0, host_requirements().await);
-            let ports = [[host.config.listen.port(), REGISTRY_PORT], ROUTE_PORTS].concat();
+            let ports = [[config.listen.port(), REGISTRY_PORT], ROUTE_PORTS].concat();
             checks.extend(network.diagnose(&ports).await);
-            checks.extend(taken_ports(&host.containers.data_path.report().borrow()));
+            checks.extend(taken_ports(&containers.data_path.report().borrow()));
         }
         None => checks.push(Check::new("network", Outcome::Skipped, "this daemon runs no real containers")),
     }
@@ -51,7 +53,7 @@ fn taken_ports(report: &NodeNetwork) -> Vec<Check> {
         report.conflicts.iter().map(|(port, protocol)| format!("another program uses the published port {port}/{}", protocol.word()));
     let problems = || report.trouble.iter().flat_map(|trouble| trouble.split("; ")).map(ToOwned::to_owned);
     let warnings = published.chain(problems().filter(|problem| NodeNetwork::is_of_router(problem))).map(|text| (Outcome::Warning, text));
-    let failures = problems().filter(|problem| problem.starts_with(names::UNAVAILABLE)).map(|text| (Outcome::Failed, text));
+    let failures = problems().filter(|problem| problem.starts_with(dns::UNAVAILABLE)).map(|text| (Outcome::Failed, text));
     let check = |(outcome, detail)| Check::new("ports", outcome, detail).fix("find the program that uses the port: ss -lntup");
     failures.chain(warnings).map(check).collect()
 }
@@ -72,7 +74,7 @@ mod tests {
 
     #[test]
     fn a_taken_dns_port_is_a_failure_and_other_taken_ports_are_warnings() {
-        let trouble = format!("{}: in use; outbound traffic is dropped; port 80 cannot be opened for routes: in use", names::UNAVAILABLE);
+        let trouble = format!("{}: in use; outbound traffic is dropped; port 80 cannot be opened for routes: in use", dns::UNAVAILABLE);
         let report =
             NodeNetwork { trouble: Some(trouble), conflicts: vec![(8080, cluster_types::Protocol::Tcp)], ..NodeNetwork::default() };
         let outcomes: Vec<Outcome> = taken_ports(&report).iter().map(|check| check.outcome).collect();

@@ -5,30 +5,20 @@ use std::time::Duration;
 
 use sd_notify::NotifyState;
 
-use crate::host::Host;
-use crate::member::Member;
 use crate::shutdown_unit;
+use cluster_membership::Membership;
+use cluster_runtime::Runtime;
 
 /// How much more time systemd is asked for, in microseconds, and how often.
 const EXTENSION_MICROS: u32 = 60_000_000;
 const EXTEND_EVERY: Duration = Duration::from_secs(5);
 
 /// Takes the tasks out of the traffic, stops all containers, and then ends the node's manager.
-pub(crate) async fn shut_down(host: &Host, member: Option<Member>) {
-    let steps = async {
-        let mut manager = None;
-        if let Some(member) = member {
-            member.agent.withdraw().await;
-            // The agent ends first. If it reported the exits, the managers would apply restart policies instead of replacing a lost node's tasks.
-            member.agent.shutdown().await;
-            manager = member.manager;
-        }
-        host.containers.runtime.stop_for_shutdown().await;
+pub(crate) async fn shut_down(membership: &Membership, runtime: &dyn Runtime) {
+    let steps = membership.shut_down(async {
+        runtime.stop_for_shutdown().await;
         shutdown_unit::mark_stopped();
-        if let Some(manager) = manager {
-            manager.stop(&host.control).await;
-        }
-    };
+    });
     tokio::select! {
         () = steps => {}
         () = extend_timeout() => {}

@@ -3,15 +3,16 @@
 //!
 //! The unit has no process. Its stop command runs after `cluster.service` has stopped, and before the network and the containers' scope do.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 use std::{fs, io};
 
 use tokio::process::Command;
 
-use crate::config::DaemonConfig;
-use crate::error::DaemonError;
-use crate::{containers, daemon, machine};
+use crate::containers;
+use cluster_host::config::DaemonConfig;
+use cluster_host::error::DaemonError;
+use cluster_host::{files, machine};
 
 /// The unit's name.
 pub const UNIT: &str = "cluster-shutdown.service";
@@ -31,7 +32,7 @@ const PROPERTIES: [&str; 5] = [
 pub(crate) fn install(data_dir: &Path) {
     // The file normally does not exist.
     let _ = fs::remove_file(STOPPED);
-    if !fs::read_to_string("/proc/self/cgroup").is_ok_and(|cgroups| cgroups.contains("/cluster.service")) {
+    if !machine::is_in_service("self") {
         return;
     }
     let data_dir = data_dir.to_owned();
@@ -47,7 +48,7 @@ async fn start(data_dir: &Path) -> io::Result<()> {
     if run(Command::new("systemctl").args(["start", UNIT])).await.is_ok() {
         return Ok(());
     }
-    let stop = format!("ExecStop={} stop-containers {}", quote(&program()?), quote(data_dir));
+    let stop = format!("ExecStop={} stop-containers {}", quote(&machine::executable("self")?), quote(data_dir));
     let mut command = Command::new("systemd-run");
     command.args(["--quiet", "--collect", "--description=Stop cluster's containers at shutdown", "--unit", UNIT]);
     command.args(PROPERTIES.into_iter().chain([stop.as_str()]).map(|property| format!("--property={property}")));
@@ -57,11 +58,6 @@ async fn start(data_dir: &Path) -> io::Result<()> {
 async fn run(command: &mut Command) -> io::Result<()> {
     let output = command.env_remove("NOTIFY_SOCKET").stdin(Stdio::null()).output().await?;
     if output.status.success() { Ok(()) } else { Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim())) }
-}
-
-/// The path of this binary, which an upgrade may have replaced.
-fn program() -> io::Result<PathBuf> {
-    Ok(std::env::current_exe()?.to_string_lossy().trim_end_matches(" (deleted)").into())
 }
 
 /// Quotes a path as one word of a systemd command line.
@@ -84,7 +80,7 @@ pub async fn stop_containers(config: &DaemonConfig) -> Result<(), DaemonError> {
     if Path::new(STOPPED).exists() || !config.data_dir.exists() || !machine::is_going_down().await {
         return Ok(());
     }
-    let _lock = daemon::lock(config)?;
+    let _lock = files::lock(config)?;
     containers::open(config).await?.runtime.stop_for_shutdown().await;
     Ok(())
 }

@@ -9,7 +9,7 @@ use futures::FutureExt as _;
 use tokio::process::Command;
 use tonic::async_trait;
 
-use crate::config::DaemonConfig;
+use cluster_host::config::DaemonConfig;
 
 /// See the module.
 pub(crate) struct Successor {

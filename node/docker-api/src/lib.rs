@@ -10,6 +10,7 @@ mod engine;
 mod events;
 mod exec;
 mod image;
+pub mod listeners;
 mod network;
 mod swarm;
 mod system;
@@ -18,4 +19,3 @@ mod wire;
 
 pub use endpoints::Access;
 pub use engine::{Commit, Engine};
-pub use wire::{Room, Seat, refusal, serve, serve_connection};

@@ -22,6 +22,6 @@ pub(crate) use detach::DetachKeys;
 pub(crate) use fault::Fault;
 pub(crate) use filters::Filters;
 pub(crate) use reply::Answer;
-pub use room::{Room, Seat};
-pub use server::{refusal, serve, serve_connection};
+pub(crate) use room::{Room, Seat};
+pub(crate) use server::{refusal, serve, serve_connection};
 pub(crate) use version::Version;

@@ -35,3 +35,14 @@ pub use status::{ApiError, Kind};
 pub const DEFAULT_PORT: u16 = 4740;
 /// The unix socket of a daemon.
 pub const DEFAULT_SOCKET: &str = "/run/cluster/api.sock";
+
+/// Returns the path of the Docker API socket of the daemon that listens on `socket`. Several daemons
+/// can have their sockets in one directory.
+#[must_use]
+pub fn docker_socket(socket: &std::path::Path) -> std::path::PathBuf {
+    if socket.file_name() == std::path::Path::new(DEFAULT_SOCKET).file_name() {
+        socket.with_file_name("docker.sock")
+    } else {
+        socket.with_extension("docker.sock")
+    }
+}

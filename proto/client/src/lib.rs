@@ -14,6 +14,7 @@ mod model;
 mod noun;
 mod printed;
 mod route;
+pub mod setup;
 pub mod spec;
 mod ssh;
 pub mod suggest;

@@ -11,8 +11,8 @@ use std::path::Path;
 use clap::{Args, Subcommand};
 use cluster_api::status::code;
 use cluster_client::{Exit, Failure, Host, suggest};
-use cluster_daemon::config::DEFAULT_DATA_DIR;
-use cluster_daemon::docker_access::Clients;
+use cluster_docker_api::listeners::Clients;
+use cluster_host::config::DEFAULT_DATA_DIR;
 
 use crate::commands::each::Each;
 use crate::contexts::{Contexts, DEFAULT};

@@ -15,7 +15,8 @@ use crate::print;
 use crate::render::age::took;
 use crate::render::paint::Paint;
 use crate::render::plain::plain;
-use crate::setup::{Access, Ask, Machine, Machines, Part, Standing};
+use crate::setup::{Access, Machine, Machines};
+use cluster_client::setup::{Ask, Part, Standing};
 
 /// How long a new node may take to be ready.
 const READY: Duration = Duration::from_secs(300);

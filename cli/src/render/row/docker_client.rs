@@ -1,7 +1,7 @@
 //! Lines of `context docker ls`.
 
 use cluster_client::rfc3339;
-use cluster_daemon::docker_access::Client;
+use cluster_docker_api::listeners::Client;
 use cluster_types::Timestamp;
 use serde_json::{Value, json};
 

@@ -24,7 +24,7 @@ const TURN: Duration = Duration::from_millis(200);
 const REST: u32 = 3;
 
 /// The readers of one socket or port.
-pub struct Room {
+pub(crate) struct Room {
     seats: Arc<Semaphore>,
     readers: Mutex<HashMap<String, Weak<Reader>>>,
 }
@@ -36,7 +36,7 @@ struct Reader {
 }
 
 /// The place of one connection.
-pub struct Seat {
+pub(crate) struct Seat {
     pub(super) access: Access,
     reader: Option<(Arc<Reader>, [OwnedSemaphorePermit; 2])>,
 }
@@ -49,7 +49,7 @@ impl Default for Room {
 
 impl Room {
     /// A place for one more connection of somebody; none when he, or all, have too many.
-    pub fn enter(&self, access: Access, who: impl FnOnce() -> String) -> Option<Seat> {
+    pub(crate) fn enter(&self, access: Access, who: impl FnOnce() -> String) -> Option<Seat> {
         if access == Access::Full {
             return Some(Seat { access, reader: None });
         }

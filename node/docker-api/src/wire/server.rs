@@ -37,7 +37,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 /// When the process is out of descriptors.
-pub fn serve(engine: Arc<Engine>, listener: UnixListener, access: Access) -> io::Result<impl Future<Output = ()>> {
+pub(crate) fn serve(engine: Arc<Engine>, listener: UnixListener, access: Access) -> io::Result<impl Future<Output = ()>> {
     let hangups = Hangups::new()?;
     Ok(async move { tokio::join!(hangups.tell(), accept(&engine, &listener, access, &hangups)).0 })
 }
@@ -72,14 +72,14 @@ fn container(stream: &UnixStream) -> Option<String> {
 
 /// All that is said to a client who is not served.
 #[must_use]
-pub fn refusal(status: StatusCode, message: &str) -> Vec<u8> {
+pub(crate) fn refusal(status: StatusCode, message: &str) -> Vec<u8> {
     let body = reply::line(&json!({ "message": message }));
     let head = format!("HTTP/1.1 {status}\r\nContent-Type: {}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n", reply::JSON, body.len());
     [head.as_bytes(), &body].concat()
 }
 
 /// Answers one client. `hung_up` ends when it is gone.
-pub async fn serve_connection<S>(engine: Arc<Engine>, stream: S, seat: Seat, hung_up: impl Future<Output = ()>)
+pub(crate) async fn serve_connection<S>(engine: Arc<Engine>, stream: S, seat: Seat, hung_up: impl Future<Output = ()>)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {

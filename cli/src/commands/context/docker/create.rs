@@ -5,10 +5,10 @@ use std::net::{IpAddr, TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
 use clap::Args;
-use cluster_api::DEFAULT_SOCKET;
 use cluster_api::status::code;
+use cluster_api::{DEFAULT_SOCKET, docker_socket};
 use cluster_client::{Exit, Failure, Host};
-use cluster_daemon::docker_access::{Client, Papers, beside};
+use cluster_docker_api::listeners::{Client, Papers};
 
 use super::Place;
 use super::store::{self, Context};
@@ -80,8 +80,8 @@ impl Create {
 /// Docker's way to the socket of a daemon.
 fn socket(host: &Host) -> Result<String, Failure> {
     match host {
-        Host::Socket(path) => Ok(format!("unix://{}", beside(path).display())),
-        Host::Ssh(_) => Ok(format!("{host}{}", beside(DEFAULT_SOCKET.as_ref()).display())),
+        Host::Socket(path) => Ok(format!("unix://{}", docker_socket(path).display())),
+        Host::Ssh(_) => Ok(format!("{host}{}", docker_socket(DEFAULT_SOCKET.as_ref()).display())),
         Host::Manager(address) => Err(Failure::usage(format!("docker cannot speak to the manager's port {address}"))
             .fix("go through ssh: -H ssh://USER@HOST     or make a certificate on that host: --tls HOST")),
     }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use aws_lc_rs::digest::{SHA256, digest};
 use cluster_api::status::code;
 use cluster_client::{Exit, Failure};
-use cluster_daemon::docker_access::Papers;
+use cluster_docker_api::listeners::Papers;
 use serde_json::json;
 
 use crate::target::environment;

@@ -1,0 +1,191 @@
+//! Builds images for the user of this host: takes the files that he sends, and tells him what happens.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_api::{ApiError, FieldError, Kind, pb, status::code};
+use cluster_build::{BuildError, Builder, Event, Order, Sent, What};
+use cluster_dockerfile::{Network, Options};
+use cluster_image::Image;
+use cluster_runtime::archive;
+use cluster_types::{ImageRef, Limits};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Status, Streaming};
+
+use crate::images;
+use crate::registry::OwnRegistry;
+
+/// Lines that may wait for a slow reader.
+const WAITING: usize = 64;
+/// Bytes of one message.
+const PIECE: usize = 512 << 10;
+/// Bytes of a list of files: some 500,000 of them.
+const LISTING: usize = 64 << 20;
+
+/// Who tells the user.
+type Tell = mpsc::Sender<Result<pb::BuildImageResponse, Status>>;
+
+/// What the user hears.
+type Heard = ReceiverStream<Result<pb::BuildImageResponse, Status>>;
+
+/// What the user sends.
+type Incoming = Streaming<pb::BuildImageRequest>;
+
+/// Where the user's files are.
+struct Place {
+    folder: PathBuf,
+    mark: String,
+    ignored: String,
+    /// Whether only what changed is sent.
+    compares: bool,
+}
+
+/// Takes the order, then builds in the background.
+pub(crate) async fn build(builder: Builder, registry: Arc<OwnRegistry>, mut incoming: Incoming) -> Result<Heard, Status> {
+    let first = incoming.message().await?.ok_or_else(|| Status::invalid_argument("nothing is to be built"))?;
+    let asked = first.order.ok_or_else(|| Status::invalid_argument("the order is missing"))?;
+    let (names, offered) = (named(&asked.names)?, named(&asked.offered)?);
+    let names: Vec<String> = names.iter().map(ToString::to_string).collect();
+    let options = Options {
+        arguments: asked.arguments.into_iter().collect(),
+        target: Some(asked.target).filter(|target| !target.is_empty()),
+        architecture: if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" }.to_owned(),
+        network: if asked.network.is_empty() { Network::default() } else { asked.network.parse().map_err(Status::invalid_argument)? },
+    };
+    let limits = Limits { nano_cpus: asked.nano_cpus, memory: asked.memory, ..Limits::default() };
+    let secrets = asked.secrets.into_iter().map(|(name, content)| (name, content.into())).collect();
+    let (no_cache, pull) = (asked.no_cache, asked.pull);
+    let place = Place { folder: asked.folder.into(), mark: asked.mark, ignored: asked.ignored, compares: asked.compares };
+    let labels = asked.labels.into_iter().collect();
+    let order =
+        Order { recipe: asked.dockerfile, options, names: names.clone(), secrets, no_cache, pull, limits, labels, ..Order::default() };
+    let (tell, told) = mpsc::channel(WAITING);
+    tokio::spawn(async move {
+        let image = match carry_out(&builder, order, (place, incoming), &tell).await {
+            // An image that was here before has other names too, which nobody has asked to give to the cluster.
+            Ok(image) if offered.is_empty() => registry.take_in(&[Image { names, ..image.clone() }]).await.map(|()| image),
+            Ok(image) => registry.offer(&image, &offered).await.map(|()| image),
+            Err(status) => Err(status),
+        };
+        let _ = tell.send(image.map(|image| pb::BuildImageResponse { image: Some(images::image(&image)), ..Default::default() })).await;
+    });
+    Ok(ReceiverStream::new(told))
+}
+
+fn named(names: &[String]) -> Result<Vec<ImageRef>, Status> {
+    let names = names.iter().map(|name| name.parse::<ImageRef>()).collect::<Result<_, _>>();
+    names.map_err(|error| ApiError::invalid(vec![FieldError::new("tag", error.to_string())]).into())
+}
+
+async fn carry_out(builder: &Builder, order: Order, (place, incoming): (Place, Incoming), tell: &Tell) -> Result<Image, Status> {
+    let workshop = builder.images.workshop().map_err(|error| Status::from(images::refusal(&error)))?;
+    let whence = place.whence();
+    let (context, _sent) = match place.view(workshop.path().join("hidden")).await {
+        Some(context) => (context, None),
+        None => {
+            let sent = match whence {
+                Some(whence) => Some(Arc::new(builder.sent(&whence).await.map_err(refusal)?)),
+                None => None,
+            };
+            ask(sent.as_deref(), tell).await;
+            (vec![receive(incoming, workshop.path().join("files"), sent.clone()).await?], sent)
+        }
+    };
+    let order = Order { context, ..order };
+    let (say, mut said) = mpsc::channel(WAITING);
+    let passing = async {
+        let all = async {
+            while let Some(event) = said.recv().await {
+                let _ = tell.send(Ok(response(event))).await;
+            }
+        };
+        tokio::select! {
+            () = all => {}
+            // Who is gone does not want it any more: that ends the build, also in a step that says nothing.
+            () = tell.closed() => said.close(),
+        }
+    };
+    tokio::join!(builder.build(&order, say), passing).0.map_err(refusal)
+}
+
+impl Place {
+    /// What tells the folder from others, when its files stay for the next build. The last two parts of the mark change with what is in it.
+    fn whence(&self) -> Option<String> {
+        let disk = self.mark.rsplitn(3, '.').last().filter(|disk| self.compares && !disk.is_empty())?;
+        Some(format!("{} {disk}", self.folder.display()))
+    }
+
+    /// The folder as it is on this host. None when it is another one here, or the kernel cannot stack it.
+    async fn view(self, into: PathBuf) -> Option<Vec<PathBuf>> {
+        let Self { folder, mark, ignored, .. } = self;
+        let look = move || {
+            let is_it = !mark.is_empty() && archive::mark(&folder).is_ok_and(|here| here == mark);
+            is_it.then(|| std::fs::create_dir(&into).and_then(|()| cluster_build::view(&folder, &ignored, &into)).ok())?
+        };
+        tokio::task::spawn_blocking(look).await.ok()?
+    }
+}
+
+/// Asks for the files, and tells which of them are here.
+async fn ask(sent: Option<&Sent>, tell: &Tell) {
+    let listing = sent.map(Sent::listing);
+    // The first part also says that a list is wanted, when it is empty.
+    let first = listing.iter().filter(|listing| listing.is_empty()).map(|_| Vec::new());
+    let parts = first.chain(listing.iter().flat_map(|listing| listing.chunks(PIECE)).map(<[u8]>::to_vec));
+    let kept = parts.map(|kept| pb::BuildImageResponse { event: pb::BuildEvent::Kept.into(), kept, ..Default::default() });
+    let wanted = pb::BuildImageResponse { event: pb::BuildEvent::Files.into(), ..Default::default() };
+    for message in kept.chain([wanted]) {
+        let _ = tell.send(Ok(message)).await;
+    }
+}
+
+/// Unpacks the files that are sent, or those that are others than before.
+async fn receive(mut incoming: Incoming, into: PathBuf, sent: Option<Arc<Sent>>) -> Result<PathBuf, Status> {
+    let refuse = |error: String| Status::from(ApiError::new(Kind::Invalid, code::IMAGE, format!("the files to build from: {error}")));
+    let (mut listing, mut first) = (Vec::new(), Vec::new());
+    while sent.is_some() && first.is_empty() {
+        let Some(message) = incoming.message().await? else { break };
+        listing.extend(message.listing);
+        first = message.piece;
+        if listing.len() > LISTING {
+            return Err(refuse(format!("their names have more than {} MB: leave some out with a .dockerignore", LISTING >> 20)));
+        }
+    }
+    let (pieces, feeding) = images::receive(first, incoming, |message: pb::BuildImageRequest| message.piece);
+    let unpack = move || match sent {
+        Some(sent) => sent.renew(&listing, pieces),
+        None => std::fs::create_dir(&into).and_then(|()| archive::unpack_volume(pieces, &into)).map(|()| into),
+    };
+    let (unpacked, ()) = tokio::join!(tokio::task::spawn_blocking(unpack), feeding);
+    unpacked.map_err(|error| refuse(error.to_string()))?.map_err(|error| refuse(error.to_string()))
+}
+
+fn response(Event { step, what }: Event) -> pb::BuildImageResponse {
+    let (event, line, took) = match what {
+        What::Began(title) => (pb::BuildEvent::Began, title, Duration::ZERO),
+        What::Line(line) => (pb::BuildEvent::Line, line, Duration::ZERO),
+        What::Cached => (pb::BuildEvent::Cached, String::new(), Duration::ZERO),
+        What::Done(took) => (pb::BuildEvent::Done, String::new(), took),
+        What::Failed => (pb::BuildEvent::Failed, String::new(), Duration::ZERO),
+    };
+    let milliseconds = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+    let step = u32::try_from(step).unwrap_or(u32::MAX);
+    pb::BuildImageResponse { line, step, event: event.into(), milliseconds, ..Default::default() }
+}
+
+pub(crate) fn refusal(error: BuildError) -> Status {
+    match &error {
+        BuildError::Store(error) => images::refusal(error).into(),
+        BuildError::Fetch(_, cause) => ApiError { message: error.to_string(), ..images::refusal(cause) }.into(),
+        BuildError::Recipe(_)
+        | BuildError::Change(_)
+        | BuildError::Step(_)
+        | BuildError::Epoch(_)
+        | BuildError::Image(..)
+        | BuildError::Nothing => ApiError::new(Kind::Invalid, code::IMAGE, error.to_string()).into(),
+        BuildError::Gone => Status::cancelled(error.to_string()),
+        BuildError::Host(_) => ApiError::new(Kind::Internal, code::IMAGE, error.to_string()).into(),
+    }
+}

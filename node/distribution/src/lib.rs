@@ -1,0 +1,17 @@
+//! Image distribution: which image a name means, and how its content reaches the nodes.
+//!
+//! `cluster-image` unpacks images on one host, `cluster-registry` implements the registry protocol,
+//! and the managers store the names. This crate connects them: it publishes built and imported images,
+//! replicates blobs between nodes, and pulls from external registries once for the whole cluster.
+
+mod build;
+mod image_volumes;
+mod images;
+mod registry;
+mod service;
+mod store;
+pub mod tags;
+
+pub use registry::{OwnRegistry, Place};
+pub use service::{ImageService, ResponseStream};
+pub use store::Store;

@@ -1,0 +1,251 @@
+//! What the registry asks the cluster, answered by the managers' state and the other nodes' content.
+//!
+//! Whoever reaches the port on loopback counts as this host: he may push, and change what was pushed from here. A token makes him a user of the
+//! cluster. From elsewhere nobody comes in without one.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use cluster_api::pb::list_own_images_request::What;
+use cluster_api::{ApiError, Kind, pb};
+use cluster_registry::{Act, Caller, Cluster, Digest, Manifest, Refusal, Repository, Wanted};
+use cluster_types::{Access, AccessToken, ImageRef};
+
+use super::managers::{Link, ask};
+use super::replication::{Copies, CopyError};
+
+/// How long a token that was good is not asked about again.
+const BELIEVED: Duration = Duration::from_secs(10);
+/// How long a manager may take to ask a registry outside.
+const ADOPTED: Duration = Duration::from_secs(15);
+
+/// See the module.
+pub(super) struct Own {
+    pub(super) link: Arc<Link>,
+    pub(super) copies: Arc<Copies>,
+    /// Whether only this host reaches it.
+    pub(super) is_here: bool,
+    pub(super) believed: Mutex<HashMap<(String, Access), Instant>>,
+}
+
+#[async_trait]
+impl Cluster for Own {
+    async fn admit(&self, caller: &Caller, _: Option<&Repository>, act: Act) -> Result<(), Refusal> {
+        match (token(caller)?, act) {
+            (Some(token), Act::Enter | Act::Pull) => self.believe(&token, Access::Read).await,
+            (Some(token), Act::Push | Act::Delete) => self.believe(&token, Access::Deploy).await,
+            // A client that is let in here never sends the password that it may need later.
+            (None, Act::Enter) => Err(Refusal::Login),
+            (None, _) if self.is_here => Ok(()),
+            (None, _) => Err(Refusal::Login),
+        }
+    }
+
+    async fn find(&self, repository: &Repository, wanted: &Wanted) -> Result<Option<Manifest>, Refusal> {
+        if repository.mirrored.is_some() && self.link.place().is_none() {
+            return Ok(None);
+        }
+        let (tag, digest) = split(wanted);
+        let request = pb::FindImageRequest { repository: own(repository), tag, digest, vouched: repository.mirrored.is_some() };
+        let found = ask!(self.link, None, find_image(request)).map_err(refused)?.manifest;
+        let found = match (found, &repository.mirrored, wanted) {
+            (None, Some(registry), Wanted::Digest(digest)) => self.adopt(registry, &repository.name, digest).await?,
+            (found, ..) => found,
+        };
+        Ok(found.as_ref().and_then(manifest))
+    }
+
+    async fn publish(&self, caller: &Caller, repository: &Repository, tags: &[String], manifest: Manifest) -> Result<(), Refusal> {
+        let contents: Vec<Digest> = manifest.parts.iter().map(|(digest, _)| digest).chain([&manifest.digest]).cloned().collect();
+        self.copies.spread(&contents).await.map_err(unavailable)?;
+        let request = publication(own(repository), tags.to_vec(), &manifest);
+        ask!(self.link, token(caller)?.as_ref(), publish_image(request)).map_err(kept_from(caller)).map(drop)
+    }
+
+    async fn withdraw(&self, caller: &Caller, repository: &Repository, wanted: &Wanted) -> Result<bool, Refusal> {
+        let (tag, digest) = split(wanted);
+        let request = pb::WithdrawImageRequest { repository: own(repository), tag, digest, by_operator: false };
+        let answer = ask!(self.link, token(caller)?.as_ref(), withdraw_image(request)).map_err(kept_from(caller))?;
+        Ok(answer.found)
+    }
+
+    async fn tags(&self, repository: &Repository, after: &str, most: usize) -> Result<Option<Vec<String>>, Refusal> {
+        let repository = own(repository);
+        let front = format!("{repository}:");
+        let (mut tags, mut more) = (Vec::new(), true);
+        while more && tags.len() < most {
+            let after = tags.last().cloned().unwrap_or_else(|| after.to_owned());
+            let most = u32::try_from(most - tags.len()).unwrap_or(u32::MAX);
+            let answer = self.list(pb::ListOwnImagesRequest { repository: repository.clone(), after, most, ..of(What::Tags) }).await?;
+            more = answer.more && !answer.items.is_empty();
+            tags.extend(answer.items.into_iter().filter_map(|tag| Some(tag.name.strip_prefix(&front)?.to_owned())));
+        }
+        let is_known = !tags.is_empty() || {
+            let one = pb::ListOwnImagesRequest { repository, most: 1, ..of(What::Manifests) };
+            !self.list(one).await?.items.is_empty()
+        };
+        Ok(is_known.then_some(tags))
+    }
+
+    async fn repositories(&self, after: &str, most: usize) -> Result<Vec<String>, Refusal> {
+        let most = u32::try_from(most).unwrap_or(u32::MAX);
+        let request = pb::ListOwnImagesRequest { after: after.to_owned(), most, ..of(What::Repositories) };
+        Ok(self.list(request).await?.repositories)
+    }
+
+    async fn referrers(&self, repository: &Repository, subject: &Digest) -> Result<Vec<Manifest>, Refusal> {
+        let repository = own(repository);
+        let answer = self.list(pb::ListOwnImagesRequest { repository, subject: subject.to_string(), ..of(What::Manifests) }).await?;
+        Ok(answer.items.iter().filter_map(manifest).collect())
+    }
+
+    async fn hold(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, Refusal> {
+        match self.size(repository, digest).await? {
+            None => self.copies.promised(repository, digest).await.map_err(unavailable),
+            Some(size) => Ok(self.copies.fetch(digest, size).await.map_err(unavailable)?.then_some(size)),
+        }
+    }
+
+    async fn fetch(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, Refusal> {
+        let size = match self.size(repository, digest).await? {
+            None => self.copies.promised(repository, digest).await.map_err(unavailable)?,
+            known => known,
+        };
+        let Some(size) = size else { return Ok(None) };
+        Ok(self.copies.fetch(digest, size).await.map_err(unavailable)?.then_some(size))
+    }
+}
+
+impl Own {
+    /// An image of a registry outside that a service runs becomes the cluster's.
+    async fn adopt(&self, registry: &str, repository: &str, digest: &Digest) -> Result<Option<pb::Named>, Refusal> {
+        let (registry, repository, digest) = (registry.to_owned(), repository.to_owned(), digest.to_string());
+        let request = pb::AdoptImageRequest { registry, repository, digest };
+        let answer = ask!(self.link, None, adopt_image(request), within ADOPTED).map_err(refused)?;
+        Ok(answer.manifest)
+    }
+
+    /// Whether the managers know this token, and it reaches so far.
+    async fn believe(&self, token: &AccessToken, access: Access) -> Result<(), Refusal> {
+        let key = (token.to_string(), access);
+        if self.believed().get(&key).is_some_and(|then| then.elapsed() < BELIEVED) {
+            return Ok(());
+        }
+        if access == Access::Read {
+            let one = pb::ListOwnImagesRequest { most: 1, ..of(What::Repositories) };
+            // A token that the managers do not know is as good as none.
+            let answer = ask!(self.link, Some(token), list_own_images(one)).map_err(refused);
+            answer.map_err(|refusal| if matches!(refusal, Refusal::Denied(_)) { Refusal::Login } else { refusal })?;
+        } else {
+            ask!(self.link, Some(token), list_keepers(pb::ListKeepersRequest {})).map_err(refused).map(drop)?;
+        }
+        let mut believed = self.believed();
+        believed.retain(|_, then| then.elapsed() < BELIEVED);
+        believed.insert(key, Instant::now());
+        Ok(())
+    }
+
+    fn believed(&self) -> std::sync::MutexGuard<'_, HashMap<(String, Access), Instant>> {
+        self.believed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The size of content that a manifest of the repository is or needs.
+    async fn size(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, Refusal> {
+        let (repository, content) = (own(repository), digest.to_string());
+        let answer = self.list(pb::ListOwnImagesRequest { repository, content, most: 1, ..of(What::Manifests) }).await?;
+        Ok(answer.items.iter().filter_map(manifest).find_map(|manifest| {
+            let itself = (manifest.digest.clone(), manifest.size);
+            manifest.parts.into_iter().chain([itself]).find(|(part, _)| part == digest).map(|(_, size)| size)
+        }))
+    }
+
+    async fn list(&self, request: pb::ListOwnImagesRequest) -> Result<pb::ListOwnImagesResponse, Refusal> {
+        ask!(self.link, None, list_own_images(request)).map_err(refused)
+    }
+}
+
+/// The token that somebody shows as his password.
+fn token(caller: &Caller) -> Result<Option<AccessToken>, Refusal> {
+    match caller {
+        Caller::Anyone => Ok(None),
+        Caller::Login { password, .. } => password.parse().map(Some).map_err(|_| Refusal::Login),
+    }
+}
+
+/// The cluster's repository for this one, which may be one of a registry outside.
+fn own(repository: &Repository) -> String {
+    match &repository.mirrored {
+        None => repository.name.clone(),
+        Some(registry) => {
+            let (registry, repository) = (registry.clone(), repository.name.clone());
+            ImageRef { registry, repository, tag: None, digest: None }.own_repository()
+        }
+    }
+}
+
+fn split(wanted: &Wanted) -> (String, String) {
+    match wanted {
+        Wanted::Tag(tag) => (tag.clone(), String::new()),
+        Wanted::Digest(digest) => (String::new(), digest.to_string()),
+    }
+}
+
+fn of(what: What) -> pb::ListOwnImagesRequest {
+    pb::ListOwnImagesRequest { what: what.into(), ..Default::default() }
+}
+
+/// A manifest as the registry knows it. Nothing when it is of no form that this program knows.
+fn manifest(named: &pb::Named) -> Option<Manifest> {
+    let Some(pb::named::Content::Manifest(manifest)) = named.content.clone() else { return None };
+    let parts = manifest.blobs.iter().map(|blob| Some((blob.digest.parse().ok()?, blob.size)));
+    Some(Manifest {
+        digest: named.name.split_once('@')?.1.parse().ok()?,
+        media_type: manifest.media_type,
+        size: manifest.size,
+        parts: parts.collect::<Option<_>>()?,
+        subject: manifest.subject.and_then(|subject| subject.parse().ok()),
+        artifact_type: manifest.artifact_type,
+        config: manifest.config.and_then(|config| config.parse().ok()),
+    })
+}
+
+pub(super) fn publication(repository: String, tags: Vec<String>, manifest: &Manifest) -> pb::PublishImageRequest {
+    let kept = Some(described(manifest));
+    pb::PublishImageRequest { repository, tags, digest: manifest.digest.to_string(), manifest: kept, by_operator: false }
+}
+
+/// A manifest as the managers know it.
+pub(super) fn described(manifest: &Manifest) -> pb::Manifest {
+    let blobs = manifest.parts.iter().map(|(digest, size)| pb::Blob { digest: digest.to_string(), size: *size });
+    pb::Manifest {
+        media_type: manifest.media_type.clone(),
+        size: manifest.size,
+        blobs: blobs.collect(),
+        subject: manifest.subject.as_ref().map(ToString::to_string),
+        artifact_type: manifest.artifact_type.clone(),
+        config: manifest.config.as_ref().map(ToString::to_string),
+        origin: None,
+    }
+}
+
+/// The same for a change. Clients show their password only when they are asked for it: nobody without one is simply denied.
+fn kept_from(caller: &Caller) -> impl Fn(ApiError) -> Refusal {
+    let is_known = *caller != Caller::Anyone;
+    move |error| match refused(error) {
+        Refusal::Denied(_) if !is_known => Refusal::Login,
+        refusal => refusal,
+    }
+}
+
+fn refused(error: ApiError) -> Refusal {
+    match error.kind {
+        Kind::Unavailable | Kind::Timeout | Kind::Internal => Refusal::Unavailable(error.message),
+        _ => Refusal::Denied(error.message),
+    }
+}
+
+fn unavailable(error: CopyError) -> Refusal {
+    Refusal::Unavailable(error.to_string())
+}

@@ -1,0 +1,141 @@
+//! Images that leave the cluster: to a registry outside, or into an archive.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cluster_api::{ApiError, pb};
+use cluster_image::{BlobStream, Image, Outgoing, PushProgress, Pushed};
+use cluster_registry::{Depot, DepotError, Digest};
+use cluster_types::{DEFAULT_REGISTRY, ImageRef};
+use futures::future::BoxFuture;
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use serde_json::json;
+use tar::{EntryType, Header};
+use tokio::sync::mpsc;
+use tonic::Status;
+
+use super::OwnRegistry;
+use super::publish::internal;
+use crate::images::refusal;
+
+/// The note that has an image's tag.
+const REFERENCE: &str = "org.opencontainers.image.ref.name";
+/// A block of a tar.
+const BLOCK: u64 = 512;
+/// Zeros at the end of one.
+const END: usize = 1024;
+
+/// Who gets the pieces of an archive.
+type Sender = mpsc::Sender<Result<pb::SaveImagesResponse, Status>>;
+
+impl OwnRegistry {
+    /// Sends an image to the registry in its name. `to` is `reference`, parsed. Returns the manifest's digest and size there.
+    ///
+    /// # Errors
+    /// When the image or a part of it cannot be had, or the registry does not take it.
+    pub(crate) async fn push(
+        &self,
+        reference: &str,
+        to: &ImageRef,
+        credentials: Option<(String, String)>,
+        report: impl Fn(PushProgress) + Send + Sync + 'static,
+    ) -> Result<Pushed, Status> {
+        let (image, _hold) = self.current(reference).await?;
+        let manifest = self.images.manifest(&image.digest).map_err(|error| refusal(&error))?;
+        // A name of the form of an official image cannot be pushed to Docker Hub, so it stays in the cluster.
+        if to.is_own() || (to.registry == DEFAULT_REGISTRY && to.repository.starts_with("library/")) {
+            let pushed = Pushed { digest: image.digest.clone(), size: manifest.len() as u64 };
+            return self.take_in(&[Image { names: vec![to.to_string()], ..image }]).await.map(|()| pushed);
+        }
+        let media_type = self.gather(&image).await?.media_type;
+        let depot = Arc::clone(&self.copies.depot);
+        let open = Box::new(move |digest: String| -> BoxFuture<'static, io::Result<BlobStream>> {
+            let depot = Arc::clone(&depot);
+            Box::pin(async move {
+                let content = read(&depot, &digest.parse().map_err(io::Error::other)?).await.map_err(io::Error::other)?;
+                Ok(content.map_err(io::Error::other).boxed())
+            })
+        });
+        let outgoing = Outgoing { manifest, media_type, open, report: Arc::new(report) };
+        self.images.push(to, credentials, outgoing).await.map_err(|error| refusal(&error).into())
+    }
+
+    /// Writes images as an archive in both forms, that of OCI and that of docker.
+    ///
+    /// # Errors
+    /// When a part cannot be had, or who reads has gone away.
+    pub(crate) async fn save(&self, images: &[(Image, String)], to: &Sender) -> Result<(), Status> {
+        let (mut listed, mut named, mut written) = (Vec::new(), Vec::new(), Vec::new());
+        for (image, name) in images {
+            let manifest = self.gather(image).await?;
+            let bytes = self.images.manifest(&image.digest).map_err(|error| refusal(&error))?;
+            let config = image.id.trim_start_matches("sha256:");
+            let layers: Vec<String> = layers(&bytes).iter().map(|digest| path(digest)).collect();
+            let tag = name.parse::<ImageRef>().ok().filter(|name| name.digest.is_none()).map(|name| name.familiar());
+            // A note that is null makes the archive one that nobody can load.
+            let notes = [("io.containerd.image.name", Some(name).filter(|name| !name.is_empty())), (REFERENCE, tag.as_ref())];
+            let notes: BTreeMap<_, _> = notes.into_iter().filter_map(|(key, text)| Some((key, text?))).collect();
+            listed.push(json!({ "mediaType": manifest.media_type, "digest": image.digest, "size": bytes.len(), "annotations": notes }));
+            named.push(
+                json!({ "Config": format!("blobs/sha256/{config}"), "RepoTags": tag.into_iter().collect::<Vec<_>>(), "Layers": layers }),
+            );
+            for (digest, size) in manifest.parts.into_iter().chain([(manifest.digest, manifest.size)]) {
+                if !written.contains(&digest) {
+                    put(to, &path(&digest.to_string()), size, read(&self.copies.depot, &digest).await?).await?;
+                    written.push(digest);
+                }
+            }
+        }
+        let index = json!({ "schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": listed });
+        for (name, text) in
+            [("index.json", index), ("manifest.json", json!(named)), ("oci-layout", json!({ "imageLayoutVersion": "1.0.0" }))]
+        {
+            let text = Bytes::from(text.to_string());
+            put(to, name, text.len() as u64, futures::stream::iter([Ok::<_, DepotError>(text)])).await?;
+        }
+        tell(to, [0; END].as_slice().into()).await
+    }
+}
+
+async fn read(depot: &Depot, digest: &Digest) -> Result<impl Stream<Item = Result<Bytes, DepotError>> + Send + use<>, ApiError> {
+    let blob = depot.read(digest).await.map_err(internal)?;
+    let blob = blob.ok_or_else(|| internal(format!("{digest} is gone")))?;
+    let size = blob.size();
+    Ok(blob.read(0..size))
+}
+
+/// The layers that a manifest names, in their order.
+fn layers(manifest: &[u8]) -> Vec<String> {
+    let manifest: serde_json::Value = serde_json::from_slice(manifest).unwrap_or_default();
+    let layers = manifest["layers"].as_array().cloned().unwrap_or_default();
+    layers.iter().filter_map(|layer| layer["digest"].as_str().map(str::to_owned)).collect()
+}
+
+fn path(digest: &str) -> String {
+    format!("blobs/{}", digest.replace(':', "/"))
+}
+
+/// One file of the archive.
+async fn put(to: &Sender, name: &str, size: u64, content: impl Stream<Item = Result<Bytes, DepotError>> + Send) -> Result<(), Status> {
+    let mut header = Header::new_ustar();
+    header.set_entry_type(EntryType::Regular);
+    header.set_path(name).map_err(|error| Status::internal(error.to_string()))?;
+    header.set_size(size);
+    header.set_mode(0o644);
+    header.set_mtime(0);
+    header.set_cksum();
+    tell(to, Bytes::copy_from_slice(header.as_bytes())).await?;
+    let mut content = std::pin::pin!(content);
+    while let Some(piece) = content.next().await {
+        tell(to, piece.map_err(internal)?).await?;
+    }
+    let rest = usize::try_from(size.next_multiple_of(BLOCK) - size).unwrap_or_default();
+    tell(to, vec![0; rest].into()).await
+}
+
+async fn tell(to: &Sender, piece: Bytes) -> Result<(), Status> {
+    let gone = |_| Status::cancelled("nobody reads the archive any more");
+    to.send(Ok(pb::SaveImagesResponse { piece: piece.into() })).await.map_err(gone)
+}

@@ -1,0 +1,140 @@
+//! The ports of this node's registry: on loopback in plain, which docker accepts there unasked, and on the node's address over TLS, for users with
+//! a token and for other nodes.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::Router;
+use cluster_api::{Identity, tls};
+use cluster_network::probe::overlay_interface;
+use cluster_registry::{Registry, door, peers};
+use cluster_types::REGISTRY_PORT;
+use futures::FutureExt as _;
+use http::uri::Scheme;
+use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use super::backend::Own;
+use super::{OwnRegistry, clock, now};
+
+/// Before a port that is taken is tried again.
+const PAUSE: Duration = Duration::from_secs(10);
+
+/// Serves whoever is on this host.
+pub(super) async fn serve_here(registry: Arc<OwnRegistry>) {
+    let routes = registry.routes(true);
+    let listener = listen(Ipv4Addr::LOCALHOST.into()).await;
+    // Not before: another program could have the port, and would be believed.
+    registry.images.set_own_registry(format!("{}:{REGISTRY_PORT}", Ipv4Addr::LOCALHOST));
+    door::serve(listener, move |stream| std::future::ready(Ok((stream, routes.clone())))).await;
+}
+
+/// Serves others for as long as this node has an address in a cluster.
+pub(super) async fn serve_others(registry: Arc<OwnRegistry>) {
+    let mut places = registry.link.watch();
+    loop {
+        let address = places.borrow_and_update().as_ref().map(|place| place.address);
+        let serving = async {
+            match address.filter(|address| !address.is_loopback()) {
+                Some(address) => serve_at(&registry, address).await,
+                None => std::future::pending().await,
+            }
+        };
+        let moved = async {
+            while places.changed().await.is_ok() {
+                if places.borrow().as_ref().map(|place| place.address) != address {
+                    return;
+                }
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            () = serving => {}
+            () = moved => {}
+        }
+    }
+}
+
+async fn serve_at(registry: &Arc<OwnRegistry>, address: IpAddr) {
+    let routes = registry.routes(false);
+    let copies = Arc::clone(&registry.copies);
+    let bring = Box::new(move |digest, size| {
+        let copies = Arc::clone(&copies);
+        async move {
+            let is_coming = copies.fetch(&digest, size).await.map_err(|error| error.to_string())?;
+            is_coming.then_some(()).ok_or_else(|| format!("nobody has {digest}"))
+        }
+        .boxed()
+    });
+    let with_peers = routes.clone().merge(peers::routes(Arc::clone(&registry.copies.depot), bring, clock()));
+    let greeting = Arc::new((Arc::clone(registry), routes, with_peers));
+    let serve = async |listener| {
+        let greeting = Arc::clone(&greeting);
+        door::serve(listener, move |stream| greet(Arc::clone(&greeting), stream)).await;
+    };
+    let listener = tokio::select! {
+        biased;
+        listener = listen(address) => listener,
+        () = async { serve(listen(private_address(address).await).await).await } => return,
+    };
+    serve(listener).await;
+}
+
+/// Behind 1:1 NAT, connections to the advertised address arrive at another one. Waits until this host is in that situation.
+async fn private_address(advertised: IpAddr) -> IpAddr {
+    loop {
+        if let IpAddr::V4(advertised) = advertised
+            && let Ok(Some(interface)) = overlay_interface(advertised, None).await
+            && interface.address != advertised
+        {
+            return interface.address.into();
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+/// A handshake, and what there is for who comes: for a node of the cluster also the content as it lies here.
+async fn greet(greeting: Arc<(Arc<OwnRegistry>, Router, Router)>, stream: TcpStream) -> io::Result<(TlsStream<TcpStream>, Router)> {
+    let (registry, routes, with_peers) = &*greeting;
+    let place = registry.link.place().ok_or_else(|| io::Error::other("this host has left its cluster"))?;
+    stream.set_nodelay(true)?;
+    let acceptor = TlsAcceptor::from(tls::registry_config(&place.credentials).map_err(io::Error::other)?);
+    let stream = acceptor.accept(stream).await?;
+    let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    let node = shown.map(|der| Identity::from_certificate(der)).transpose().map_err(io::Error::other)?;
+    // The managers know who is a node now.
+    let is_node = match node.filter(|node| node.end() > now()) {
+        Some(node) => registry.copies.is_node(node.node).await,
+        None => false,
+    };
+    Ok((stream, if is_node { with_peers.clone() } else { routes.clone() }))
+}
+
+async fn listen(address: IpAddr) -> TcpListener {
+    let address = SocketAddr::new(address, REGISTRY_PORT);
+    let mut is_told = false;
+    loop {
+        match TcpListener::bind(address).await {
+            Ok(listener) => return listener,
+            // The interface is not up yet, or the host is behind NAT. The node's network report covers a lost address.
+            Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {}
+            Err(error) if !is_told => {
+                tracing::warn!(%address, %error, "the registry cannot listen: images of the cluster do not come to this node until it can");
+                is_told = true;
+            }
+            Err(_) => {}
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+impl OwnRegistry {
+    fn routes(&self, is_here: bool) -> Router {
+        let own = Own { link: Arc::clone(&self.link), copies: Arc::clone(&self.copies), is_here, believed: Mutex::default() };
+        let registry = Registry::new(Arc::clone(&self.copies.depot), Arc::new(own), clock());
+        Arc::new(registry).routes(if is_here { Scheme::HTTP } else { Scheme::HTTPS })
+    }
+}

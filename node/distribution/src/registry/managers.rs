@@ -1,0 +1,157 @@
+//! The managers, as this node's registry asks them: in the node's name, or in that of a user who has shown a token.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use cluster_agent::AgentStatus;
+use cluster_api::caller::TOKEN;
+use cluster_api::pb::images_client::ImagesClient;
+use cluster_api::{ApiError, Credentials, Kind, tls};
+use cluster_types::{AccessToken, Role};
+use futures::future::BoxFuture;
+use tokio::sync::watch;
+use tonic::metadata::{Ascii, MetadataValue};
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status};
+
+/// How long one manager may take.
+pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+
+/// A client of the managers' service for images.
+pub(super) type Client = ImagesClient<InterceptedService<Channel, Shown>>;
+
+/// What this node is in its cluster.
+#[derive(Clone)]
+pub struct Place {
+    /// The node's certificate and key.
+    pub credentials: Credentials,
+    /// The address at which other nodes reach this one.
+    pub address: IpAddr,
+    /// The managers that were known when the membership last changed.
+    pub managers: Vec<String>,
+    /// The agent's status, which has the current list of managers.
+    pub agent: watch::Receiver<AgentStatus>,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Link {
+    place: watch::Sender<Option<Place>>,
+    /// By address, and whether a user's token is shown there.
+    channels: Mutex<HashMap<(String, bool), Channel>>,
+}
+
+/// Shows a user's token with each request.
+#[derive(Clone)]
+pub(super) struct Shown(Option<MetadataValue<Ascii>>);
+
+impl Interceptor for Shown {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(token) = &self.0 {
+            request.metadata_mut().insert(TOKEN, token.clone());
+        }
+        Ok(request)
+    }
+}
+
+impl Place {
+    pub(super) fn is_manager(&self) -> bool {
+        self.credentials.identity().role == Role::Manager
+    }
+
+    /// Those that the leader told last, then those that were known when this node became what it is.
+    fn managers(&self) -> Vec<String> {
+        let mut managers = self.agent.borrow().managers.clone();
+        managers.extend(self.managers.iter().filter(|known| !managers.contains(known)).cloned().collect::<Vec<_>>());
+        managers
+    }
+}
+
+impl Link {
+    /// Replaces the node, and closes the connections that were opened with the old credentials.
+    pub(super) fn set(&self, place: Option<Place>) {
+        self.channels().clear();
+        self.place.send_replace(place);
+    }
+
+    /// What this node is now; none when it is in no cluster.
+    pub(super) fn place(&self) -> Option<Place> {
+        self.place.borrow().clone()
+    }
+
+    /// Hears of every change of that.
+    pub(super) fn watch(&self) -> watch::Receiver<Option<Place>> {
+        self.place.subscribe()
+    }
+
+    /// The answer of the first manager that gives one. A refusal is an answer.
+    ///
+    /// # Errors
+    /// The refusal, or that nobody answered.
+    pub(super) async fn ask<T>(
+        &self,
+        token: Option<&AccessToken>,
+        patience: Duration,
+        call: impl Fn(Client) -> BoxFuture<'static, Result<Response<T>, Status>> + Send + Sync,
+    ) -> Result<T, ApiError> {
+        let place = self.place().ok_or_else(|| ApiError::unavailable("this host is in no cluster yet: cluster init"))?;
+        let shown = token.map(|token| MetadataValue::try_from(token.to_string())).transpose();
+        let shown = Shown(shown.map_err(|_| ApiError::denied("the token is none"))?);
+        let mut silent = Vec::new();
+        for address in place.managers() {
+            let client = ImagesClient::with_interceptor(self.channel(&place, &address, token.is_some())?, shown.clone());
+            let answer = tokio::time::timeout(patience, call(client)).await;
+            match answer.unwrap_or_else(|_| Err(Status::unavailable(format!("no answer within {} s", patience.as_secs())))) {
+                Ok(response) => return Ok(response.into_inner()),
+                Err(status) => {
+                    let error = ApiError::from(&status);
+                    if !matches!(error.kind, Kind::Unavailable | Kind::Timeout) {
+                        return Err(error);
+                    }
+                    silent.push(format!("{address}: {}", error.message));
+                }
+            }
+        }
+        Err(ApiError::unavailable(format!("no manager answers ({})", silent.join("; "))))
+    }
+
+    /// The same channel for the same manager. A user's token counts only where no certificate is shown.
+    fn channel(&self, place: &Place, address: &str, is_user: bool) -> Result<Channel, ApiError> {
+        let mut channels = self.channels();
+        let key = (address.to_owned(), is_user);
+        if let Some(channel) = channels.get(&key) {
+            return Ok(channel.clone());
+        }
+        let channel = match is_user {
+            true => tls::connect_pinned(address, place.credentials.root_digest()),
+            false => tls::connect(address, &place.credentials),
+        };
+        let channel = channel.map_err(|error| ApiError::internal(error.to_string()))?;
+        channels.insert(key, channel.clone());
+        Ok(channel)
+    }
+
+    fn channels(&self) -> std::sync::MutexGuard<'_, HashMap<(String, bool), Channel>> {
+        self.channels.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// `ask!(link, token, method(request))`: one call, put to each manager until one answers.
+macro_rules! ask {
+    ($link:expr, $token:expr, $method:ident($request:expr)) => {
+        $crate::registry::managers::ask!($link, $token, $method($request), within $crate::registry::managers::PATIENCE)
+    };
+    ($link:expr, $token:expr, $method:ident($request:expr), within $patience:expr) => {{
+        let request = $request;
+        let call = move |mut client: $crate::registry::managers::Client| -> futures::future::BoxFuture<'static, _> {
+            let request = request.clone();
+            Box::pin(async move { client.$method(request).await })
+        };
+        $link.ask($token, $patience, call).await
+    }};
+}
+pub(super) use ask;

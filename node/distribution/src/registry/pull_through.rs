@@ -1,0 +1,108 @@
+//! Content of registries outside. One manager fetches it, with the login that the managers keep; the nodes where it belongs take it from him, and
+//! all others from these. So the registry is asked once, however many hosts want it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cluster_api::pb;
+use cluster_api::pb::list_own_images_request::What;
+use cluster_image::{Logins, StoredLogin, helper_credentials};
+use cluster_registry::peers::client::{self, PeerError, Source};
+use cluster_registry::{Digest, Manifest};
+use cluster_types::{ImageRef, NodeId, copies};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+
+use super::backend::described;
+use super::managers::{Link, ask};
+use super::replication::{Copies, CopyError, Incoming, Others};
+use super::{OwnRegistry, now};
+
+/// The timeout for passing a fetched manifest on to other nodes.
+const SPREAD: Duration = Duration::from_secs(3);
+
+/// What the image store asks when a registry wants a login: a manager's host knows it, and no other.
+pub(super) fn logins(link: Arc<Link>) -> Logins {
+    Arc::new(move |registry| {
+        let link = Arc::clone(&link);
+        async move {
+            if !link.place().is_some_and(|place| place.is_manager()) {
+                return Ok(None);
+            }
+            let login = ask!(link, None, find_login(pb::FindLoginRequest { registry: registry.clone() })).unwrap_or_default();
+            let credentials = match (login.helper.as_str(), login.user.as_str()) {
+                ("", "") => return Ok(None),
+                ("", _) => (login.user, login.password),
+                (helper, _) => helper_credentials(helper, &registry).await?,
+            };
+            Ok(Some(StoredLogin { credentials, token_server: Some(login.token_server).filter(|server| !server.is_empty()) }))
+        }
+        .boxed()
+    })
+}
+
+impl OwnRegistry {
+    /// Parses a manifest that the leader fetched, and stores it where nodes look for it, so that no other manager fetches it again.
+    ///
+    /// # Errors
+    /// When it is not a valid manifest. A failure to store it only costs another request to its registry.
+    pub(crate) async fn keep_manifest(&self, bytes: Vec<u8>) -> Result<pb::Manifest, String> {
+        let manifest = Manifest::of(&bytes)?;
+        let content = futures::stream::iter([Ok::<_, String>(Bytes::from(bytes))]);
+        let keep = async {
+            self.copies.depot.receive(&manifest.digest, manifest.size, content, now()).await?;
+            self.copies.spread(std::slice::from_ref(&manifest.digest)).await
+        };
+        if let Ok(Err(error)) = tokio::time::timeout(SPREAD, keep).await {
+            tracing::debug!(%error, digest = %manifest.digest, "a fetched manifest could not be stored");
+        }
+        Ok(described(&manifest))
+    }
+}
+
+impl Copies {
+    /// Content that came from outside, by way of whoever is to fetch it.
+    pub(super) async fn seek_outside(&self, others: &Others, digest: &Digest, size: u64) -> Result<Option<Incoming>, CopyError> {
+        let Some((image, is_manifest)) = self.origin(digest).await? else { return Ok(None) };
+        for node in others.bringers(digest) {
+            let peer = others.address(node);
+            match client::bring(&others.client, &peer, digest, size).await {
+                Ok(()) => return Ok(Some(others.read(vec![Source { peer, follow: true }], digest, size))),
+                Err(PeerError::Unreachable { .. } | PeerError::Full(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        if !others.managers.contains(&others.own) {
+            return Ok(None);
+        }
+        tracing::info!(%image, %digest, "fetching for the cluster");
+        let content = self.images.content(image, &digest.to_string(), is_manifest).await?;
+        Ok(Some(content.map_err(|error| error.to_string()).boxed()))
+    }
+
+    /// The image outside that content belongs to, and whether it is a manifest.
+    async fn origin(&self, digest: &Digest) -> Result<Option<(ImageRef, bool)>, CopyError> {
+        let digest = digest.to_string();
+        let request = pb::ListOwnImagesRequest { what: What::Manifests.into(), content: digest.clone(), ..Default::default() };
+        let found = ask!(self.link, None, list_own_images(request))?.items;
+        Ok(found.into_iter().find_map(|named| {
+            let Some(pb::named::Content::Manifest(manifest)) = named.content else { return None };
+            // An index has no configuration, and lists manifests.
+            let is_manifest = manifest.config.is_none() || named.name.ends_with(&digest);
+            Some((manifest.origin?.parse().ok()?, is_manifest))
+        }))
+    }
+}
+
+impl Others {
+    /// Who is asked to fetch content, one after the other: for most nodes one of those where it belongs, for these a manager, and for a manager
+    /// those before him. So nobody waits for himself.
+    fn bringers(&self, digest: &Digest) -> Vec<NodeId> {
+        let (order, own) = self.order(digest);
+        let is_before = |(place, node): &(usize, &NodeId)| !self.managers.contains(&self.own) || (*place < own && **node != self.own);
+        let managers = order.iter().enumerate().filter(|(_, node)| self.managers.contains(node)).filter(is_before).map(|(_, node)| *node);
+        let homes = order.get(..copies(order.len())).unwrap_or_default();
+        let near = if own < homes.len() || self.managers.contains(&self.own) { None } else { homes.get(own % homes.len().max(1)) };
+        near.copied().into_iter().chain(managers).collect()
+    }
+}

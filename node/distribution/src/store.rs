@@ -1,0 +1,75 @@
+//! What callers from afar want of this host's images and disk.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use cluster_api::{ApiError, pb};
+use cluster_build::{Builder, Commit};
+use cluster_image::{Holding, Holdings};
+use cluster_runtime::EmbeddedRuntime;
+use cluster_types::{ImageRef, TaskId};
+use tokio::net::UnixStream;
+use tonic::async_trait;
+
+use crate::build;
+use crate::registry::OwnRegistry;
+
+/// See the module.
+pub struct Store {
+    /// Builds and commits images.
+    pub builder: Builder,
+    /// Runs the containers.
+    pub runtime: EmbeddedRuntime,
+    /// This node's registry.
+    pub registry: Arc<OwnRegistry>,
+    /// The path of the daemon's socket.
+    pub socket: PathBuf,
+}
+
+#[async_trait]
+impl cluster_agent::Store for Store {
+    async fn commit(&self, task: TaskId, wanted: pb::Commit) -> Result<pb::Committed, String> {
+        let given = |text: String| Some(text).filter(|text| !text.is_empty());
+        let name = given(wanted.name).map(|name| name.parse::<ImageRef>()).transpose().map_err(|error| error.to_string())?;
+        let order = Commit {
+            names: name.iter().map(ToString::to_string).collect(),
+            author: given(wanted.author),
+            message: given(wanted.message),
+            changes: wanted.changes,
+            goes_on: wanted.goes_on,
+        };
+        let made = self.builder.commit(&self.runtime, task, order).await;
+        let image = made.map_err(|error| ApiError::from(&build::refusal(error)).message)?;
+        if let Some(name) = name {
+            self.registry.offer(&image, &[name]).await.map_err(|status| ApiError::from(&status).message)?;
+        }
+        Ok(pb::Committed { id: image.id, digest: image.digest })
+    }
+
+    async fn daemon(&self) -> Result<UnixStream, String> {
+        UnixStream::connect(&self.socket).await.map_err(|error| format!("{}: {error}", self.socket.display()))
+    }
+
+    async fn usage(&self) -> Result<pb::DiskUsage, String> {
+        let failed = |error: &dyn std::fmt::Display| error.to_string();
+        let images = &self.builder.images;
+        let (containers, volumes) = self.runtime.holdings().await.map_err(|error| failed(&error))?;
+        let mounts = self.builder.cache_mounts().await.map_err(|error| failed(&error))?;
+        let steps = images.cached();
+        let (size, unused) = (steps.size + mounts.size, steps.unused + mounts.unused);
+        let builds = Holdings { size, unused, things: [steps.things, mounts.things].concat() };
+        let parts = [
+            ("Images", images.holdings()),
+            ("Containers", containers),
+            ("Local Volumes", volumes),
+            ("Build Cache", builds),
+            ("Registry", self.registry.holdings().await?),
+        ];
+        Ok(pb::DiskUsage { parts: parts.into_iter().map(|(name, holdings)| part(name, holdings)).collect() })
+    }
+}
+
+fn part(name: &str, Holdings { size, unused, things }: Holdings) -> pb::DiskPart {
+    let thing = |Holding { id, name, size, is_used }| pb::DiskThing { id, name, size, active: is_used };
+    pb::DiskPart { name: name.to_owned(), size, reclaimable: unused, things: things.into_iter().map(thing).collect() }
+}

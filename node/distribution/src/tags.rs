@@ -1,0 +1,72 @@
+//! What a manager of this host asks registries outside, through the host's image store.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_image::{ImageError, ImageStore, helper_credentials};
+use cluster_manager::{LookupFailure, Meaning, Tags};
+use cluster_types::{ImageRef, Login, Manifest, Platform};
+
+use crate::image_volumes::ImageVolumes;
+use crate::registry::OwnRegistry;
+
+/// How long a registry may take. The user waits for it.
+const TIMEOUT: Duration = Duration::from_secs(8);
+/// The timeout for finding an image's platforms. A service can do without them.
+const PLATFORMS: Duration = Duration::from_secs(5);
+
+struct HostTags {
+    images: ImageStore,
+    registry: Arc<OwnRegistry>,
+    volumes: ImageVolumes,
+}
+
+/// Returns the resolver of image tags for this host's manager.
+pub fn resolver(images: ImageStore, registry: Arc<OwnRegistry>) -> Arc<dyn Tags> {
+    Arc::new(HostTags { images, registry, volumes: ImageVolumes::default() })
+}
+
+#[tonic::async_trait]
+impl Tags for HostTags {
+    async fn look_up(&self, image: &ImageRef) -> Meaning {
+        let error = match within(TIMEOUT, &image.registry, self.images.look_up(image)).await {
+            Ok(digest) => return Meaning::Content(digest),
+            Err(error) => error,
+        };
+        let failure = match error {
+            ImageError::Unreachable { .. } => LookupFailure::Unreachable,
+            ImageError::NotFound { .. } => LookupFailure::NotFound,
+            _ => LookupFailure::Refused,
+        };
+        let here = self.images.resolve(&image.to_string()).map(|found| found.index.unwrap_or(found.digest));
+        Meaning::Unknown { failure, reason: error.to_string(), here }
+    }
+
+    async fn describe(&self, image: &ImageRef) -> Result<Manifest, String> {
+        let bytes = within(TIMEOUT, &image.registry, self.images.describe(image)).await.map_err(|error| error.to_string())?;
+        Ok(self.registry.keep_manifest(bytes).await?.into())
+    }
+
+    async fn volumes(&self, image: &ImageRef) -> Result<Vec<String>, String> {
+        within(TIMEOUT, &image.registry, self.volumes.of(&self.images, image)).await.map_err(|error| error.to_string())
+    }
+
+    async fn platforms(&self, image: &ImageRef) -> Vec<Platform> {
+        let platforms = within(PLATFORMS, &image.registry, self.images.platforms(image)).await;
+        platforms.inspect_err(|error| tracing::info!(%image, %error, "the image's platforms are not known")).unwrap_or_default()
+    }
+
+    async fn enter(&self, registry: &str, login: &Login) -> Result<Option<String>, String> {
+        let credentials = match &login.helper {
+            Some(helper) => helper_credentials(helper, registry).await?,
+            None => (login.user.clone(), String::from_utf8_lossy(login.password.bytes()).into_owned()),
+        };
+        within(TIMEOUT, registry, self.images.log_in(registry, credentials)).await.map_err(|error| error.to_string())
+    }
+}
+
+async fn within<T>(limit: Duration, registry: &str, response: impl Future<Output = Result<T, ImageError>>) -> Result<T, ImageError> {
+    let slow =
+        |_| ImageError::Unreachable { registry: registry.to_owned(), reason: format!("it does not answer within {} s", limit.as_secs()) };
+    tokio::time::timeout(limit, response).await.map_err(slow)?
+}

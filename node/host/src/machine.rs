@@ -1,0 +1,85 @@
+//! What this machine is: name, platform, capacity and boot. Read from the kernel at each call.
+
+use std::fmt::Display;
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::time::Duration;
+use std::{fs, io};
+
+use cluster_types::{Format, GenericPools, NodeDescription, Platform, Reservation};
+use tokio::process::Command;
+
+/// How long systemd may take to say how the machine is.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What the agent tells the managers about the machine, but for what its administrator configured. Other nodes send their containers'
+/// traffic to `data_address`.
+#[must_use]
+pub fn describe(data_address: Option<Ipv4Addr>) -> NodeDescription {
+    NodeDescription {
+        hostname: hostname(),
+        platform: Platform { os: std::env::consts::OS.to_owned(), arch: std::env::consts::ARCH.to_owned() },
+        capacity: Reservation { nano_cpus: cpus() * 1_000_000_000, memory: memory() },
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        data_address,
+        generic: GenericPools::new(),
+        registry: None,
+        format: Format::NEWEST,
+    }
+}
+
+/// The host name.
+#[must_use]
+pub fn hostname() -> String {
+    nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok()).unwrap_or_else(|| "localhost".to_owned())
+}
+
+/// Names this boot: another one after each start of the machine.
+#[must_use]
+pub fn boot_id() -> String {
+    fs::read_to_string("/proc/sys/kernel/random/boot_id").map(|id| id.trim().to_owned()).unwrap_or_default()
+}
+
+/// Whether the whole machine is being shut down or restarted, as systemd says; without systemd nobody knows.
+pub async fn is_going_down() -> bool {
+    let asked = Command::new("systemctl").arg("is-system-running").kill_on_drop(true).output();
+    tokio::time::timeout(TIMEOUT, asked).await.is_ok_and(|answer| answer.is_ok_and(|answer| answer.stdout.trim_ascii() == b"stopping"))
+}
+
+/// Returns the path that a process was started from, even if an upgrade has replaced that file.
+///
+/// # Errors
+/// The process does not exist, or belongs to another user.
+pub fn executable(process: impl Display) -> io::Result<PathBuf> {
+    Ok(fs::read_link(format!("/proc/{process}/exe"))?.to_string_lossy().trim_end_matches(" (deleted)").into())
+}
+
+/// Returns whether a process belongs to the systemd unit `cluster.service`.
+#[must_use]
+pub fn is_in_service(process: impl Display) -> bool {
+    fs::read_to_string(format!("/proc/{process}/cgroup")).is_ok_and(|cgroups| cgroups.contains("/cluster.service"))
+}
+
+fn cpus() -> u64 {
+    std::thread::available_parallelism().map_or(1, |cpus| u64::try_from(cpus.get()).unwrap_or(1))
+}
+
+/// Bytes of memory; zero when the kernel does not say.
+fn memory() -> u64 {
+    let text = fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"));
+    total.and_then(|rest| rest.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()).map_or(0, |kib| kib * 1024)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_machine_has_a_name_processors_and_memory() {
+        let machine = describe(None);
+        assert!(!machine.hostname.is_empty() && machine.capacity.nano_cpus > 0 && machine.capacity.memory > 0);
+        assert_eq!(machine.platform.os, "linux");
+        assert!(!boot_id().is_empty());
+    }
+}

@@ -1,0 +1,20 @@
+//! Checks that this host can run containers, before anything is started. The error names what is missing and how to fix it.
+
+use crate::error::DaemonError;
+
+/// Checks the requirements of the runtime and of the network.
+///
+/// # Errors
+/// The first requirement that is not met.
+pub async fn check() -> Result<(), DaemonError> {
+    check_runtime()?;
+    cluster_network::requirements::check().await.map_err(|lack| DaemonError::Lacks { what: lack.what, fix: lack.fix })
+}
+
+/// The requirements that can be checked without the program `nft`.
+pub fn check_runtime() -> Result<(), DaemonError> {
+    if !rustix::process::geteuid().is_root() {
+        return Err(DaemonError::Lacks { what: "the rights of root for this daemon".to_owned(), fix: "sudo cluster daemon" });
+    }
+    cluster_runtime::requirements::check().map_err(|missing| DaemonError::Lacks { what: missing.what, fix: missing.fix })
+}

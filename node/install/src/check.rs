@@ -1,0 +1,188 @@
+//! Whether this machine can take part in a cluster. Nothing is changed here; each check is told, and all that fail are named at the end.
+
+use std::path::Path;
+use std::process::Stdio;
+
+use cluster_api::{ApiError, Credentials, pb};
+use cluster_client::{Failure, answer};
+use cluster_host::config::DaemonConfig;
+use cluster_host::{DaemonError, machine};
+use cluster_membership::{IdentityStore, Keyring, preflight};
+use cluster_types::{NetworkPool, Protocol, REGISTRY_PORT, Scheme};
+use nix::sys::statvfs::statvfs;
+
+use crate::{Tell, service};
+use cluster_client::setup::{First, Line, PROGRAM, Part, Standing, Word};
+
+/// What images and logs take at least.
+const FREE_DISK: u64 = 1 << 30;
+/// On which disk that is.
+const DISK: &str = "/var/lib";
+
+/// Makes all checks.
+pub(crate) async fn check(part: &Part, tell: Tell<'_>) -> Result<Standing, Failure> {
+    let standing = standing(part).await?;
+    if !standing.node.is_empty() {
+        tell(Line::new(Word::Ok, "cluster", "is a node of it already"));
+        return Ok(standing);
+    }
+    let config = service::config()?;
+    let mut found = Findings { tell, failures: Vec::new() };
+    found.note("program", own_program().await);
+    found.note("kernel", kernel().await);
+    found.note("disk", disk());
+    found.note("manager port", preflight::port(&config).await.map_err(refusal));
+    let commands = firewall(&config, part, tell).await;
+    let network = network(&config, part, tell).await.map_err(|failure| commands.into_iter().fold(failure, Failure::fix));
+    found.failures.extend(network.err().inspect(|failure| tell(Line::new(Word::Fail, "network", failure.what.clone()))));
+    found.end().map(|()| standing)
+}
+
+/// What failed so far.
+struct Findings<'a> {
+    tell: Tell<'a>,
+    failures: Vec<Failure>,
+}
+
+impl Findings<'_> {
+    fn note(&mut self, check: &str, result: Result<String, Failure>) {
+        match result {
+            Ok(result) => (self.tell)(Line::new(Word::Ok, check, result)),
+            Err(failure) => {
+                (self.tell)(Line::new(Word::Fail, check, failure.what.clone()));
+                self.failures.push(failure);
+            }
+        }
+    }
+
+    /// One failure as it is; of several all that mends them.
+    fn end(mut self) -> Result<(), Failure> {
+        let Some(first) = self.failures.pop() else { return Ok(()) };
+        if self.failures.is_empty() {
+            return Err(first);
+        }
+        self.failures.push(first);
+        let all = Failure::new("E0207", format!("{} checks failed", self.failures.len()));
+        Err(self.failures.into_iter().fold(all, |all, failure| {
+            let all = all.cause(failure.what);
+            failure.fixes.into_iter().fold(all, Failure::fix)
+        }))
+    }
+}
+
+/// Where this machine stands towards the cluster.
+///
+/// Fails when it is a node of another one.
+pub(crate) async fn standing(part: &Part) -> Result<Standing, Failure> {
+    let hostname = machine::hostname();
+    let Some((cluster, node)) = membership().await? else { return Ok(Standing { hostname, ..Standing::default() }) };
+    let member = Standing { hostname, node, was_member: true, ..Standing::default() };
+    let found = match part {
+        Part::Further { cluster: wanted, .. } => (*wanted == cluster).then_some(member),
+        Part::First(wanted) => {
+            own_cluster().await.filter(|name| wanted.name.is_empty() || wanted.name == *name).map(|cluster| Standing { cluster, ..member })
+        }
+    };
+    found.ok_or_else(|| {
+        let failure = Failure::new("E0103", "this host is a node of another cluster already");
+        failure.fix("take it out first, on that host: cluster leave").note("Nothing was changed.")
+    })
+}
+
+/// The name of the cluster that this host is a manager of.
+async fn own_cluster() -> Option<String> {
+    let client = service::client().await.ok()?;
+    Some(answer(client.control().get_cluster(pb::GetClusterRequest {})).await.ok()?.name)
+}
+
+/// The cluster and the node's id, from the daemon or, when none runs, from its disk.
+async fn membership() -> Result<Option<(String, String)>, Failure> {
+    if service::process().await.is_some() {
+        let client = service::client().await?;
+        let status = answer(client.local()?.status(pb::StatusRequest {})).await?;
+        return Ok(Some((status.cluster_id, status.node_id)).filter(|(_, node)| !node.is_empty()));
+    }
+    let directory = service::config()?.data_dir;
+    let Some(stored) = IdentityStore::new(&directory, &Keyring::open(&directory)?).load()? else { return Ok(None) };
+    let credentials = Credentials::from_pem(&stored.certificate, &stored.key, &stored.root);
+    let identity = credentials.map_err(|error| Failure::new("E0107", error.to_string()))?.identity();
+    Ok(Some((identity.cluster.to_string(), identity.node.to_string())))
+}
+
+/// A daemon that somebody else put elsewhere is not replaced.
+async fn own_program() -> Result<String, Failure> {
+    let Some(pid) = service::process().await else { return Ok(format!("belongs to {PROGRAM}")) };
+    let runs = std::fs::read_link(format!("/proc/{pid}/exe"))?.display().to_string();
+    if runs.trim_end_matches(" (deleted)") == PROGRAM {
+        return Ok(format!("{PROGRAM} runs already, in no cluster"));
+    }
+    Err(Failure::new("E0208", format!("another daemon runs there already, from {runs}")).fix(format!("end it first: kill {pid}")))
+}
+
+async fn kernel() -> Result<String, Failure> {
+    if lacks_nft() {
+        preflight::runtime().map_err(refusal)?;
+        let missing = Failure::new("E0205", "the program `nft` is missing, and there is no apt-get to install it");
+        return if Path::new("/usr/bin/apt-get").exists() {
+            Ok("nftables is missing: apt-get will install it".to_owned())
+        } else {
+            Err(missing.fix("install the package nftables there"))
+        };
+    }
+    preflight::host().await.map_err(refusal)?;
+    Ok("overlay, veth, vxlan and nftables".to_owned())
+}
+
+/// The Debian packages that a setup installs because the host lacks them.
+pub(crate) fn missing_packages() -> Vec<&'static str> {
+    let lacks_roots = Path::new("/usr/bin/apt-get").exists() && !Path::new("/etc/ssl/certs/ca-certificates.crt").exists();
+    [("nftables", lacks_nft()), ("ca-certificates", lacks_roots)].into_iter().filter_map(|(name, lacks)| lacks.then_some(name)).collect()
+}
+
+/// Whether the host has no `nft`.
+pub(crate) fn lacks_nft() -> bool {
+    let tried = std::process::Command::new("nft").arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
+    tried.is_err()
+}
+
+fn disk() -> Result<String, Failure> {
+    let disk = statvfs(DISK).map_err(|error| Failure::new("E0206", format!("{DISK}: {error}")))?;
+    let free = disk.blocks_available() * disk.fragment_size();
+    let words = format!("{:.1} GiB free in {DISK}", free as f64 / f64::from(1 << 30));
+    if free >= FREE_DISK { Ok(words) } else { Err(Failure::new("E0209", format!("only {words}")).fix("free 1 GiB there")) }
+}
+
+/// Reports the commands that open the cluster's ports, for each firewall that blocks ports by default. Returns them as fixes.
+async fn firewall(config: &DaemonConfig, part: &Part, tell: Tell<'_>) -> Vec<String> {
+    let (Part::First(First { data_port, .. }) | Part::Further { data_port, .. }) = part;
+    let data_port = u16::try_from(*data_port).ok().filter(|port| *port != 0).unwrap_or(NetworkPool::for_new_cluster().data_port);
+    let tcp = [config.listen.port(), REGISTRY_PORT, Scheme::Http.port(), Scheme::Https.port()].map(|port| (port, Protocol::Tcp));
+    // The rules cannot be listed before nftables is installed. The daemon's own checks find a closed port later.
+    let firewalls = preflight::port_commands(&[&tcp[..], &[(data_port, Protocol::Udp)]].concat()).await.unwrap_or_default();
+    let fix = |found: preflight::PortCommands| {
+        let save = if found.persistent { "" } else { ", then save the rules" };
+        let fix =
+            format!("{} is active; unless you have opened the cluster's ports, run: {}{save}", found.firewall, found.commands.join(" && "));
+        tell(Line::new(Word::Warn, "firewall", &fix));
+        fix
+    };
+    firewalls.into_iter().map(fix).collect()
+}
+
+async fn network(config: &DaemonConfig, part: &Part, tell: Tell<'_>) -> Result<(), Failure> {
+    let told = |told: pb::JoinResponse| tell(told.into());
+    let checked = match part.clone() {
+        Part::First(first) => preflight::init(config, &first.into(), &told).await,
+        Part::Further { token, address, advertise, .. } => {
+            preflight::join(config, &pb::JoinRequest { token, address, advertise_address: advertise }, &told).await
+        }
+    };
+    checked.map_err(refusal)
+}
+
+fn refusal(error: DaemonError) -> Failure {
+    match error {
+        DaemonError::Lacks { fix, .. } => Failure::new("E0205", error.to_string()).fix(fix),
+        error => ApiError::from(error).into(),
+    }
+}

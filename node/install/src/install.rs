@@ -1,0 +1,160 @@
+//! The changes of a setup: the program and its unit, the packages that are missing, the daemon, and the host's place in the cluster.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use cluster_api::pb;
+use cluster_client::{Failure, outcome};
+use cluster_host::socket::GROUP;
+use futures::StreamExt as _;
+use nix::unistd::Group;
+
+use crate::undo_log::{Begun, Change};
+use crate::{Tell, check, service};
+use cluster_client::setup::hex;
+use cluster_client::setup::{FRESH, Line, PROGRAM, Part, Standing, Word};
+
+/// What a daemon makes.
+const MADE: [&str; 3] = ["/var/lib/cluster", "/run/cluster", service::LOG];
+/// Where a package puts the unit.
+const PACKAGED: &str = "/lib/systemd/system/cluster.service";
+
+/// The SHA-256 of the units that earlier releases wrote. `deploy/debian/postinst` has the same list.
+const RELEASED_UNITS: [&str; 2] = [
+    "491eb0ca1993e56f74ba36c237ff459fc5dc78b41583fdec6ff3b20c64be94b0",
+    "92a830972a79650d1c19c23764d44504b31afe4fdc32b8fd55aae3ceb4521f14",
+];
+
+/// Makes the machine take part.
+pub(crate) async fn enter(part: Part, begun: &mut Begun, tell: Tell<'_>) -> Result<Standing, Failure> {
+    install_packages(begun, tell).await?;
+    create_group(begun, tell).await;
+    start(begun, tell).await?;
+    let standing = check::standing(&part).await?;
+    if !standing.node.is_empty() {
+        return Ok(standing);
+    }
+    begun.note(Change::Entered);
+    let client = service::client().await?;
+    match part {
+        Part::First(first) => {
+            let made = outcome(client.local()?.init(pb::InitRequest::from(first))).await?;
+            let pb::InitResponse { cluster_name: cluster, node_id: node, advertise_address: address, advertise_reason: reason, .. } = made;
+            Ok(Standing { node, cluster, address, reason, unlock_key: made.unlock_key, ..standing })
+        }
+        Part::Further { token, address, advertise, .. } => {
+            let request = pb::JoinRequest { token, address, advertise_address: advertise };
+            let mut checks = client.local()?.join(request).await?.into_inner();
+            while let Some(told) = checks.next().await {
+                let told = told?;
+                if !told.node_id.is_empty() {
+                    return Ok(Standing { node: told.node_id, ..standing });
+                }
+            }
+            Err(Failure::new("E0503", "the daemon ended the join without a result"))
+        }
+    }
+}
+
+/// Installs the packages that `check` found missing.
+async fn install_packages(begun: &mut Begun, tell: Tell<'_>) -> Result<(), Failure> {
+    let missing = check::missing_packages();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let fix = format!("install it there by hand, then repeat the command: apt-get install {}", missing.join(" "));
+    match install(&missing, begun).await {
+        Ok(new) => tell(Line::new(Word::Ok, "packages", format!("installed: {}", new.join(" ")))),
+        Err(failure) if check::lacks_nft() => return Err(failure.fix(fix)),
+        // A host without a way out needs no public root certificates.
+        Err(failure) => tell(Line::new(Word::Warn, "packages", format!("{}: public registries need {}", failure.what, missing.join(" ")))),
+    }
+    Ok(())
+}
+
+/// Returns the packages that are new, dependencies included.
+async fn install(packages: &[&str], begun: &mut Begun) -> Result<Vec<String>, Failure> {
+    let install =
+        |flags: &[&'static str]| [&["install", "--no-install-recommends", "-o", "DPkg::Lock::Timeout=300"], flags, packages].concat();
+    service::run("apt-get", &["update", "--quiet"]).await?;
+    let plan = service::run("apt-get", &install(&["--simulate"])).await?;
+    let new = new_packages(&String::from_utf8_lossy(&plan.stdout));
+    begun.note(Change::Packages(new.clone()));
+    service::run("apt-get", &install(&["--yes", "--quiet"])).await.map(|_| new)
+}
+
+/// Creates the group whose members may use the daemon's socket, as the package does.
+async fn create_group(begun: &mut Begun, tell: Tell<'_>) {
+    if Group::from_name(GROUP).is_ok_and(|group| group.is_some()) {
+        return;
+    }
+    match service::run("groupadd", &["--system", GROUP]).await {
+        Ok(_) => {
+            begun.note(Change::Group);
+            tell(Line::new(Word::Ok, "group", format!("{GROUP}: its members may use the daemon")));
+        }
+        Err(failure) => tell(Line::new(Word::Warn, "group", format!("{}: only root can use the daemon", failure.what))),
+    }
+}
+
+/// Whether the unit must be written: the host has none, or has the unedited one of an earlier release.
+fn needs_unit() -> bool {
+    match fs::read(service::UNIT) {
+        Ok(unit) => RELEASED_UNITS.contains(&hex(&unit).as_str()),
+        Err(_) => !Path::new(PACKAGED).exists(),
+    }
+}
+
+/// Of a plan of apt-get the packages that are new: the others have their old version in brackets.
+fn new_packages(plan: &str) -> Vec<String> {
+    let installed = plan.lines().filter_map(|line| line.strip_prefix("Inst "));
+    installed.filter_map(|rest| rest.split_once(' ')).filter(|(_, rest)| !rest.starts_with('[')).map(|(name, _)| name.to_owned()).collect()
+}
+
+/// Puts the program and its unit there and has the daemon run this build.
+async fn start(begun: &mut Begun, tell: Tell<'_>) -> Result<(), Failure> {
+    let runs = service::process().await;
+    let is_new = Path::new(FRESH).exists();
+    if runs.is_some() && is_new {
+        begun.note(Change::Restarted);
+    }
+    if runs.is_none() {
+        let is_empty = |path: &PathBuf| fs::read_dir(path).map_or(!path.exists(), |mut inside| inside.next().is_none());
+        MADE.into_iter().map(PathBuf::from).filter(is_empty).for_each(|path| begun.note(Change::Made(path)));
+    }
+    if is_new {
+        begun.place(Path::new(FRESH), Path::new(PROGRAM))?;
+        tell(Line::new(Word::Ok, "program", PROGRAM));
+    }
+    let units = Path::new(service::UNIT);
+    if service::has_systemd() && needs_unit() {
+        let fresh = units.with_extension("new");
+        fs::write(&fresh, service::UNIT_TEXT)?;
+        fs::set_permissions(&fresh, Permissions::from_mode(0o644))?;
+        begun.place(&fresh, units)?;
+        tell(Line::new(Word::Ok, "unit", service::UNIT));
+    }
+    let how = match (runs, is_new) {
+        (Some(_), false) => return Ok(()),
+        (Some(_), true) => service::restart().await?,
+        (None, _) => {
+            begun.note(Change::Started);
+            service::start().await?
+        }
+    };
+    tell(Line::new(Word::Ok, "daemon", how));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_packages_that_were_not_there_are_taken_away_again() {
+        let plan = "Reading package lists...\nInst libnftables1 (1.0.6-2 Debian:12/stable [amd64])\nInst libc6 [2.36-9] (2.36-10 Debian:12/stable [amd64])\n\
+                    Inst nftables (1.0.6-2 Debian:12/stable [amd64])\nConf nftables (1.0.6-2 Debian:12/stable [amd64])\n";
+        assert_eq!(new_packages(plan), ["libnftables1", "nftables"]);
+    }
+}

@@ -1,0 +1,172 @@
+//! Takes everything of `cluster` away from this machine but volumes: it leaves its cluster, then go the daemon, what that made in the kernel, and the files.
+
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use cluster_api::pb;
+use cluster_api::status::code;
+use cluster_client::{Client, Exit, Failure, answer, outcome, request_id};
+use cluster_host::socket::GROUP;
+use nix::unistd::Group;
+use tokio::time::sleep;
+
+use crate::{Tell, service};
+use cluster_client::setup::{FRESH, Line, PROGRAM, Word};
+
+/// What stays of the data directory.
+const VOLUMES: &str = "volumes";
+/// By which dpkg knows a program that came with a package.
+const PACKAGE: &str = "/var/lib/dpkg/info/cluster.list";
+/// How long a manager may take to become a worker.
+const DEMOTION: Duration = Duration::from_secs(60);
+
+/// Removes it.
+pub async fn remove(force: bool, tell: Tell<'_>) -> Result<(), Failure> {
+    let config = service::config()?;
+    leave(force, tell).await?;
+    halt().await?;
+    if config.data_dir.exists() {
+        tell(Line::new(Word::Ok, "kernel", "no container, link, rule or control group is left"));
+    }
+    if Path::new(service::UNIT).exists() {
+        service::run("systemctl", &["disable", "--quiet", "cluster"]).await?;
+    }
+    if Path::new(PACKAGE).exists() {
+        service::run("dpkg", &["--purge", "cluster"]).await?;
+    }
+    let kept = clear_folder(&config.data_dir, VOLUMES)?;
+    for path in
+        [service::UNIT, service::LOG, "/etc/cluster", "/run/cluster", FRESH, PROGRAM, "/usr/bin/cluster.old", "/usr/bin/cluster.new"]
+    {
+        remove_path(Path::new(path))?;
+    }
+    if service::has_systemd() {
+        service::run("systemctl", &["daemon-reload"]).await?;
+    }
+    // A group that an administrator has added users to stays.
+    if Group::from_name(GROUP).is_ok_and(|group| group.is_some_and(|group| group.mem.is_empty()))
+        && let Err(failure) = service::run("groupdel", &[GROUP]).await
+    {
+        tell(Line::new(Word::Warn, "group", format!("{GROUP} stays: {}", failure.what)));
+    }
+    let kept = if kept { format!("; volumes stay in {}", config.data_dir.join(VOLUMES).display()) } else { String::new() };
+    tell(Line::new(Word::Ok, "files", format!("removed{kept}")));
+    Ok(())
+}
+
+/// Ends the daemon and what it made in the kernel: its containers, links, rules and control groups. Its files stay.
+pub async fn halt() -> Result<(), Failure> {
+    service::stop().await?;
+    if service::has_systemd() {
+        // The unit does not exist if the daemon has not run since the boot.
+        let _ = service::run("systemctl", &["stop", cluster_daemon::shutdown_unit::UNIT]).await;
+    }
+    let config = service::config()?;
+    if !config.data_dir.exists() {
+        return Ok(());
+    }
+    cluster_daemon::clear(&config).await.map_err(|error| Failure::new("E0206", error.to_string()))
+}
+
+/// Out of the cluster, with its consent unless forced.
+async fn leave(force: bool, tell: Tell<'_>) -> Result<(), Failure> {
+    if service::process().await.is_none() {
+        return no_daemon(force);
+    }
+    let client = service::client().await?;
+    let status = match answer(client.local()?.status(pb::StatusRequest {})).await {
+        // Nobody has the key: the host goes without a word.
+        Err(failure) if force && failure.code.as_deref() == Some(code::LOCKED) => return Ok(()),
+        status => status?,
+    };
+    if status.node_id.is_empty() {
+        return Ok(());
+    }
+    let anyway = |failure: Failure, note: &str| failure.fix("or whatever becomes of the cluster: cluster uninstall --force").note(note);
+    let mut note = "Nothing was changed on that host.";
+    if status.role == i32::from(pb::Role::ManagerNode) && !force {
+        demote(&client, status.node_id).await.map_err(|failure| anyway(failure, note))?;
+        note = "That host was demoted to a worker, and is still installed.";
+        await_demotion(&client).await.map_err(|failure| anyway(failure, note))?;
+        tell(Line::new(Word::Ok, "manager", "gave its seat up"));
+    }
+    outcome(client.local()?.leave(pb::LeaveRequest { force })).await.map_err(|failure| anyway(failure, note))?;
+    tell(Line::new(Word::Ok, "cluster", "left; its containers of the cluster are gone"));
+    Ok(())
+}
+
+/// A node whose daemon is dead cannot tell its managers that it goes.
+fn no_daemon(force: bool) -> Result<(), Failure> {
+    if force || !service::config()?.data_dir.join("identity.json").exists() {
+        return Ok(());
+    }
+    let failure = Failure::new("E0101", "this host is a node, but its daemon does not run: nobody can tell the cluster that it goes");
+    let failure = failure.exit(Exit::Unavailable).fix("start it: systemctl start cluster     or: cluster daemon");
+    Err(failure
+        .fix("or go without a word: cluster uninstall --force, then on a manager: cluster node rm --force HOST")
+        .note("Nothing was changed on that host."))
+}
+
+/// The managers refuse what would cost them the quorum.
+async fn demote(client: &Client, node: String) -> Result<(), Failure> {
+    let request =
+        pb::UpdateNodeRequest { reference: node, role: Some(pb::Role::WorkerNode.into()), request_id: request_id(), ..Default::default() };
+    answer(client.control().update_node(request)).await.map(drop)
+}
+
+async fn await_demotion(client: &Client) -> Result<(), Failure> {
+    let begun = Instant::now();
+    while answer(client.local()?.status(pb::StatusRequest {})).await?.role == i32::from(pb::Role::ManagerNode) {
+        if begun.elapsed() > DEMOTION {
+            return Err(Failure::new("E0504", "this host is still a manager").exit(Exit::Timeout).fix("see why: cluster status"));
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    Ok(())
+}
+
+/// Removes all that is in a folder but one, and the folder when nothing is left. Whether something is.
+pub(crate) fn clear_folder(folder: &Path, kept: &str) -> Result<bool, Failure> {
+    let mut keeps = false;
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        let has_volumes = entry.file_name() == kept && fs::read_dir(entry.path()).is_ok_and(|mut inside| inside.next().is_some());
+        if has_volumes {
+            keeps = true;
+        } else {
+            remove_path(&entry.path())?;
+        }
+    }
+    // A mount point stays.
+    let _ = fs::remove_dir(folder);
+    Ok(keeps)
+}
+
+/// Removes a file or a folder; nothing when it is not there.
+pub(crate) fn remove_path(path: &Path) -> Result<(), Failure> {
+    let removed = if path.is_dir() && !path.is_symlink() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+    match removed {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            Err(Failure::new("E0206", format!("{} stays: {error}", path.display())))
+        }
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_volumes_that_hold_something_stay() {
+        let dir = tempfile::tempdir().unwrap();
+        let data = dir.path().join("data");
+        fs::create_dir_all(data.join("volumes/db")).unwrap();
+        fs::create_dir_all(data.join("raft/log")).unwrap();
+        fs::write(data.join("identity.json"), "{}").unwrap();
+        assert!(clear_folder(&data, VOLUMES).unwrap());
+        assert_eq!(fs::read_dir(&data).unwrap().count(), 1);
+        fs::remove_dir(data.join("volumes/db")).unwrap();
+        assert!(!clear_folder(&data, VOLUMES).unwrap() && !data.exists());
+    }
+}

@@ -1,0 +1,55 @@
+//! Decides how long to wait for a daemon that is starting. A slow host gets more time for as long as the daemon is working.
+
+use std::time::Duration;
+
+use cluster_client::setup::SLOW_START;
+
+/// How long a daemon may go without progress.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// The CPU time that counts as progress, in clock ticks of 10 ms. A daemon that hangs still uses a little for its timers.
+const PROGRESS_TICKS: u64 = 200;
+
+/// The last progress of a starting daemon. Times are measured from its start.
+#[derive(Debug)]
+pub(crate) struct Startup {
+    progressed: Duration,
+    cpu_ticks: u64,
+}
+
+impl Startup {
+    pub(crate) fn new(cpu_ticks: u64) -> Self {
+        Self { progressed: Duration::ZERO, cpu_ticks }
+    }
+
+    /// Records the CPU time that the daemon has used so far.
+    pub(crate) fn observe(&mut self, now: Duration, cpu_ticks: u64) {
+        if cpu_ticks >= self.cpu_ticks + PROGRESS_TICKS {
+            *self = Self { progressed: now, cpu_ticks };
+        }
+    }
+
+    pub(crate) fn has_timed_out(&self, now: Duration) -> bool {
+        now >= SLOW_START.min(self.progressed + TIMEOUT)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// When the wait ends for a daemon that has used `cpu_ticks(second)` at each second.
+    fn timeout(cpu_ticks: fn(u64) -> u64) -> Option<Duration> {
+        let mut startup = Startup::new(cpu_ticks(0));
+        (0..1_000).map(Duration::from_secs).find(|now| {
+            startup.observe(*now, cpu_ticks(now.as_secs()));
+            startup.has_timed_out(*now)
+        })
+    }
+
+    #[test]
+    fn only_real_work_extends_the_wait() {
+        assert_eq!(timeout(|second| 5_000 + second), Some(TIMEOUT));
+        assert_eq!(timeout(|second| second.min(100) * 10), Some(Duration::from_secs(100) + TIMEOUT));
+        assert_eq!(timeout(|second| second * 10), Some(SLOW_START));
+    }
+}

@@ -1,0 +1,110 @@
+//! A manager of an earlier version is taken over, locked, locked anew and opened, and killed between any two writes of that.
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+
+use cluster_raft::disk::{Directory, Disk};
+use cluster_raft::log::store::LogStore;
+use cluster_raft::machine::snapshots::Snapshots;
+use cluster_raft::{Remains, Seals};
+
+use super::*;
+use crate::identity_store::StoredIdentity;
+use cluster_host::files::fuse;
+
+/// What the earlier version has on its disk: the name of a service, and the node's key.
+const SERVICE: &[u8] = b"shop";
+const KEY: &[u8] = b"what only this node has";
+
+fn key(number: u8) -> Option<UnlockKey> {
+    Some(UnlockKey::new([number; 32]))
+}
+
+fn identity() -> StoredIdentity {
+    StoredIdentity {
+        certificate: "c".to_owned(),
+        key: String::from_utf8(KEY.to_vec()).unwrap(),
+        root: "r".to_owned(),
+        advertise: "10.0.0.1:4740".parse().unwrap(),
+        raft_id: Some(3),
+        managers: Vec::new(),
+        incarnation: 0,
+        preferred_address: None,
+    }
+}
+
+fn earlier_version(dir: &Path) {
+    let (raft, written) = (dir.join("raft"), cluster_golden::written("raft").remove(0));
+    fs::create_dir(&raft).unwrap();
+    for file in fs::read_dir(written).unwrap().map(Result::unwrap) {
+        fs::copy(file.path(), raft.join(file.file_name())).unwrap();
+    }
+    fs::create_dir(dir.join("raft.before")).unwrap();
+    fs::write(dir.join("raft.before/log"), SERVICE).unwrap();
+    open(dir, &[]).identities.save(&identity()).unwrap();
+}
+
+/// Starts a manager, which must find all that it had; if it is locked, one of these keys must open it.
+fn open(dir: &Path, keys: &[Option<UnlockKey>]) -> Sealed {
+    let keyring = Keyring::open(dir).unwrap();
+    if keyring.is_locked() {
+        assert!(keys.iter().flatten().any(|key| keyring.unlock(*key).is_ok()), "no key opens it");
+    }
+    let identities = IdentityStore::new(dir, &keyring);
+    if let Some(stored) = identities.load().unwrap() {
+        assert!(stored == identity());
+        let state = Remains::read(&dir.join("raft"), keyring.seals()).unwrap().state;
+        assert!(state.view().services().any(|service| service.spec.name.as_bytes() == SERVICE));
+    }
+    Sealed { keyring, identities, replaced: dir.join("raft.before") }
+}
+
+async fn renew(dir: &Path, seals: &Seals) -> io::Result<()> {
+    fuse::burn()?;
+    let disk: Arc<dyn Disk> = Arc::new(Directory::open(&dir.join("raft"))?);
+    Snapshots::open(disk.clone(), seals.clone())?.renew()?;
+    let log = LogStore::open_with(disk, seals.clone(), 64 << 10)?;
+    let renewed = log.renew().await;
+    log.stop();
+    renewed.and_then(|()| fuse::burn())
+}
+
+async fn turn(dir: &Path, sealed: &Sealed, lock: Option<UnlockKey>) -> io::Result<()> {
+    sealed.turn(lock, renew(dir, sealed.keyring.seals())).await
+}
+
+fn holds(path: &Path, bytes: &[u8]) -> bool {
+    if path.is_dir() {
+        return fs::read_dir(path).unwrap().any(|entry| holds(&entry.unwrap().path(), bytes));
+    }
+    fs::read(path).unwrap().windows(bytes.len()).any(|window| window == bytes)
+}
+
+#[tokio::test]
+async fn a_manager_that_is_killed_in_any_write_starts_again_and_comes_to_the_same() {
+    for steps in 0.. {
+        let dir = tempfile::tempdir().unwrap();
+        earlier_version(dir.path());
+        assert!(holds(dir.path(), SERVICE) && holds(dir.path(), KEY), "it was open");
+        let (mut before, mut was_killed) = (None, false);
+        fuse::light(Some(steps));
+        for lock in [None, key(1), key(2), None, key(3)] {
+            let sealed = open(dir.path(), &[before]);
+            if turn(dir.path(), &sealed, lock).await.is_err() {
+                fuse::light(None);
+                was_killed = true;
+                turn(dir.path(), &open(dir.path(), &[before, lock]), lock).await.unwrap();
+            }
+            assert!(!holds(dir.path(), SERVICE) && !holds(dir.path(), KEY), "after {steps} steps something is open");
+            assert_eq!(Keyring::open(dir.path()).unwrap().is_locked(), lock.is_some());
+            before = lock;
+        }
+        fuse::light(None);
+        open(dir.path(), &[before]);
+        if !was_killed {
+            assert!(steps > 12, "it had only {steps} steps");
+            return;
+        }
+    }
+}

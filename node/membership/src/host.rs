@@ -1,0 +1,72 @@
+//! The parts of a host that outlive its membership in a cluster.
+
+use std::sync::Arc;
+
+use cluster_agent::{DataPath, Store, Successor};
+use cluster_api::status::code;
+use cluster_api::{ApiError, Kind};
+use cluster_host::{DaemonConfig, DaemonError};
+use cluster_manager::Tags;
+use cluster_network::HostNetwork;
+use cluster_runtime::Runtime;
+use tonic::Status;
+
+use crate::encryption::Sealed;
+use crate::identity_store::IdentityStore;
+use crate::keyring::Keyring;
+use crate::raft_directory;
+use crate::service_switch::Gate;
+
+/// The parts of a host that outlive its membership in a cluster.
+pub struct Host {
+    /// The daemon's configuration.
+    pub config: DaemonConfig,
+    pub(crate) engine: Engine,
+    pub(crate) identities: IdentityStore,
+    /// Empty while this node is not a manager.
+    pub keyring: Keyring,
+    /// The control API on the Unix socket. It is switched on while this node is a manager.
+    pub control: Gate,
+}
+
+/// The services of the host that its agent and its manager use.
+pub struct Engine {
+    /// Runs the containers.
+    pub runtime: Arc<dyn Runtime>,
+    /// The container network. The fake runtime has none.
+    pub network: Option<HostNetwork>,
+    /// Applies network views.
+    pub data_path: Arc<dyn DataPath>,
+    /// Handles remote requests for images and disk usage.
+    pub store: Arc<dyn Store>,
+    /// Installs the binary of an upgrade.
+    pub successor: Arc<dyn Successor>,
+    /// Resolves image tags at external registries. The fake runtime has none.
+    pub tags: Option<Arc<dyn Tags>>,
+    /// The port of this node's registry. The fake runtime has none.
+    pub registry_port: Option<u16>,
+}
+
+impl Host {
+    /// Opens the keyring and the identity store in the data directory.
+    ///
+    /// # Errors
+    /// The keyring cannot be read.
+    pub fn open(config: DaemonConfig, engine: Engine) -> Result<Self, DaemonError> {
+        let keyring = Keyring::open(&config.data_dir).map_err(DaemonError::host("reading this manager's keyring"))?;
+        let identities = IdentityStore::new(&config.data_dir, &keyring);
+        Ok(Self { config, engine, identities, keyring, control: Gate::closed(no_manager) })
+    }
+
+    /// What is sealed on the disk while this node is a manager.
+    pub(crate) fn sealed(&self) -> Sealed {
+        let replaced = raft_directory::replaced(&self.config.data_dir);
+        Sealed { keyring: self.keyring.clone(), identities: self.identities.clone(), replaced }
+    }
+}
+
+/// What the socket answers for the managers' part while this node is none.
+fn no_manager() -> Status {
+    let error = ApiError::new(Kind::Precondition, code::NO_CLUSTER, "this node is not a manager");
+    error.hint("ask a manager, with -H HOST:PORT or on its own host; `cluster init` makes a cluster, `cluster join` enters one").into()
+}

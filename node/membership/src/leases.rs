@@ -1,0 +1,76 @@
+//! Asks the managers for the blocks that this host's plain containers need in the cluster's networks.
+
+use std::sync::{Arc, Weak};
+
+use cluster_api::pb::dispatcher_client::DispatcherClient;
+use cluster_api::{ApiError, Credentials, Kind, pb};
+use cluster_standalone::{Lender, Plain, PlainError};
+use cluster_types::{LentNames, NetworkId};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::managers;
+use crate::membership::Membership;
+
+struct Managers(Weak<Membership>);
+
+/// Serves the plain containers, if there can be any, until the result is dropped.
+pub fn start(membership: &Arc<Membership>, plain: Arc<Plain>) -> AbortOnDropHandle<()> {
+    AbortOnDropHandle::new(tokio::spawn(plain.keep_loans(Arc::new(Managers(Arc::downgrade(membership))))))
+}
+
+impl Managers {
+    /// Whom to ask, and as who; none in no cluster.
+    async fn now(&self) -> Option<(Vec<String>, Credentials)> {
+        let membership = self.0.upgrade()?;
+        let member = membership.member.lock().await;
+        member.as_ref().map(|member| (member.managers(), member.credentials.clone()))
+    }
+}
+
+impl Lender for Managers {
+    fn borrow<'a>(&'a self, network: &'a str, loan: u64) -> BoxFuture<'a, Result<(), PlainError>> {
+        Box::pin(async move {
+            let (managers, credentials) = self.now().await.ok_or_else(|| PlainError::Missing(format!("network {network} not found")))?;
+            let lent = managers::ask(&managers, &credentials, |channel| {
+                let request = pb::BorrowRequest { network: network.to_owned(), loan };
+                async move { DispatcherClient::new(channel).borrow(request).await }.boxed()
+            });
+            lent.await.map(drop).map_err(|error| refused(network, error))
+        })
+    }
+
+    fn give_back<'a>(&'a self, loans: &'a [u64]) -> BoxFuture<'a, Result<(), PlainError>> {
+        Box::pin(async move {
+            let Some((managers, credentials)) = self.now().await else { return Ok(()) };
+            let taken = managers::ask(&managers, &credentials, |channel| {
+                let request = pb::GiveBackRequest { loans: loans.to_vec() };
+                async move { DispatcherClient::new(channel).give_back(request).await }.boxed()
+            });
+            taken.await.map(drop).map_err(|error| PlainError::Failed(error.message))
+        })
+    }
+
+    fn tell_names<'a>(&'a self, network: NetworkId, names: &'a LentNames) -> BoxFuture<'a, Result<(), PlainError>> {
+        Box::pin(async move {
+            let Some((managers, credentials)) = self.now().await else { return Ok(()) };
+            let told = managers::ask(&managers, &credentials, |channel| {
+                let request = pb::TellNamesRequest { network: network.to_string(), names: names.iter().map(Into::into).collect() };
+                async move { DispatcherClient::new(channel).tell_names(request).await }.boxed()
+            });
+            told.await.map(drop).map_err(|error| PlainError::Failed(error.message))
+        })
+    }
+}
+
+fn refused(network: &str, error: ApiError) -> PlainError {
+    let words = [error.message].into_iter().chain(error.hint).collect::<Vec<_>>().join(": ");
+    if error.kind == Kind::NotFound {
+        PlainError::Missing(words)
+    } else if error.kind == Kind::Precondition {
+        PlainError::Forbidden(words)
+    } else {
+        PlainError::Failed(format!("Could not attach to network {network}, which is none of this host's own: {words}"))
+    }
+}

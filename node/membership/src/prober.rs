@@ -1,0 +1,63 @@
+//! What a manager of this host probes joining nodes with: the probes of the network, from this node's own address.
+//! Also the check that the overlay's port is free.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_manager::{Heard, Probe, Prober, Stand};
+use cluster_network::probe::{Exchange, Interface, Way, hold, overlay_interface};
+
+use crate::host::Host;
+use cluster_host::address;
+use cluster_host::error::DaemonError;
+
+/// How long a manager listens. The joining node waits a little longer.
+const PATIENCE: Duration = Duration::from_millis(2_200);
+
+/// Probes from one address of this host.
+struct HostProber {
+    own: Ipv4Addr,
+}
+
+/// The prober of a host that is in the overlay: it runs real containers, and its address is of IPv4.
+pub(crate) fn of(host: &Host, advertise: SocketAddr) -> Option<Arc<dyn Prober>> {
+    host.engine.network.as_ref()?;
+    Some(Arc::new(HostProber { own: address::underlay(advertise)? }))
+}
+
+/// Refuses a host on which another program, such as Docker's swarm mode, uses the overlay's port.
+///
+/// # Errors
+/// When the port is taken.
+pub(crate) async fn require_free_port(port: u16) -> Result<(), DaemonError> {
+    let taken = |how| DaemonError::Host {
+        step: "the overlay's port",
+        reason: format!(
+            "{port}/udp is {how}. Docker's swarm mode uses 4789 by default. Stop that program, or create the cluster with another port: \
+             cluster init --data-port PORT"
+        ),
+    };
+    hold(port).await.map(drop).map_err(taken)
+}
+
+impl HostProber {
+    async fn interface(&self, peer: Option<Ipv4Addr>) -> Result<Interface, String> {
+        let found = overlay_interface(self.own, peer).await.map_err(|error| error.to_string())?;
+        found.ok_or_else(|| format!("its address {} is on none of its interfaces, and it has no route there", self.own))
+    }
+}
+
+#[tonic::async_trait]
+impl Prober for HostProber {
+    async fn stand(&self) -> Result<Stand, String> {
+        Ok(Stand { address: self.own, mtu: self.interface(None).await?.mtu })
+    }
+
+    async fn exchange(&self, Probe { peer, port, nonce, turn }: Probe) -> Result<Heard, String> {
+        let Interface { address: own, mtu, .. } = self.interface(Some(peer)).await?;
+        let exchange = Exchange::open(Way { own, peer, port, nonce }, mtu).await.map_err(|error| error.to_string())?;
+        let (arrived, trouble) = exchange.run(PATIENCE, turn).await;
+        Ok(Heard { small: arrived.small, full: arrived.full, trouble })
+    }
+}

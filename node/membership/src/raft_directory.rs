@@ -1,0 +1,62 @@
+//! The directories of the Raft log, and the switch from the old log to the new one after a recovery.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use cluster_host::files::remove_directory;
+
+/// Where the log of a new group is until it takes the place of the old one.
+pub(crate) fn fresh(data_dir: &Path, raft_id: u64) -> PathBuf {
+    data_dir.join(format!("raft.{raft_id}"))
+}
+
+/// Where the log from before the last recovery is kept.
+pub(crate) fn replaced(data_dir: &Path) -> PathBuf {
+    data_dir.join("raft.before")
+}
+
+/// Puts the log that a recovery wrote for this seat in the place of the old one, which is kept. Nothing when there is none, or when it was
+/// done before. To be called before Raft starts.
+///
+/// # Errors
+/// When the disk refuses.
+pub(crate) fn take_up(data_dir: &Path, raft_id: u64) -> io::Result<()> {
+    let (fresh, current) = (fresh(data_dir, raft_id), data_dir.join("raft"));
+    if !fresh.exists() {
+        return Ok(());
+    }
+    if current.exists() {
+        remove_directory(&replaced(data_dir))?;
+        fs::rename(&current, replaced(data_dir))?;
+    }
+    fs::rename(&fresh, &current)?;
+    File::open(data_dir)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_crash_between_any_two_steps_of_taking_up_is_made_good() {
+        let is = |dir: &Path, name: &str, text: &str| fs::read_to_string(dir.join(name).join("whose")).is_ok_and(|found| found == text);
+        for crashed_after in 0..3 {
+            let dir = tempfile::tempdir().unwrap();
+            for name in ["raft", "raft.7", "raft.before"] {
+                fs::create_dir(dir.path().join(name)).unwrap();
+                fs::write(dir.path().join(name).join("whose"), name).unwrap();
+            }
+            if crashed_after > 0 {
+                fs::remove_dir_all(dir.path().join("raft.before")).unwrap();
+            }
+            if crashed_after > 1 {
+                fs::rename(dir.path().join("raft"), dir.path().join("raft.before")).unwrap();
+            }
+            for _ in 0..2 {
+                take_up(dir.path(), 7).unwrap();
+                assert!(is(dir.path(), "raft", "raft.7") && is(dir.path(), "raft.before", "raft"), "{crashed_after}");
+            }
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Lets a worker follow a change of its host's address, such as a new DHCP lease. A manager's address is part of the Raft membership and stays.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_types::Role;
+
+use crate::host::Host;
+use crate::identity_store::StoredIdentity;
+use crate::member::Member;
+use crate::membership::Membership;
+use cluster_host::address;
+use cluster_host::error::DaemonError;
+
+/// How often the address is checked. A check sends no packet.
+const PERIOD: Duration = Duration::from_secs(3);
+
+/// Checks the address until the daemon ends.
+pub async fn follow(membership: Arc<Membership>) {
+    loop {
+        match check(&membership.host, &mut *membership.member.lock().await).await {
+            Ok(true) => membership.notify_changed(),
+            Ok(false) => {}
+            Err(error) => tracing::error!(%error, "this node could not switch to its new address"),
+        }
+        tokio::time::sleep(PERIOD).await;
+    }
+}
+
+/// Returns whether the node was restarted with another address. Its containers keep running.
+async fn check(host: &Host, slot: &mut Option<Member>) -> Result<bool, DaemonError> {
+    let Some(member) = slot.as_mut().filter(|member| member.role() == Role::Worker && member.manager.is_none()) else { return Ok(false) };
+    let current = member.identity.advertise.ip();
+    let manager = || member.managers().iter().filter_map(|manager| manager.parse().ok()).find_map(address::source_towards);
+    let (preferred, wanted) = choose(current, member.identity.preferred_address, address::is_local, manager);
+    if (preferred, wanted) == (member.identity.preferred_address, current) {
+        return Ok(false);
+    }
+    let advertise = SocketAddr::new(wanted, member.identity.advertise.port());
+    let identity = StoredIdentity { advertise, preferred_address: preferred, ..member.identity.clone() };
+    host.identities.save(&identity).map_err(DaemonError::host("keeping this node's address"))?;
+    if wanted == current {
+        member.identity = identity;
+        return Ok(false);
+    }
+    tracing::warn!(from = %current, to = %wanted, "this host's address has changed; the node advertises the new one");
+    member.restart_agent(host, identity).await.map(|()| true)
+}
+
+/// The address to prefer and the address to advertise.
+///
+/// An address that was never on an interface of this host is translated by a router, and is kept. Otherwise the node returns to its first
+/// address whenever the host has it, so that an interface that comes up late does not move the node to another network for good.
+fn choose(
+    current: IpAddr,
+    preferred: Option<IpAddr>,
+    is_local: impl Fn(IpAddr) -> bool,
+    towards_managers: impl FnOnce() -> Option<IpAddr>,
+) -> (Option<IpAddr>, IpAddr) {
+    let Some(preferred) = preferred.or_else(|| is_local(current).then_some(current)) else { return (None, current) };
+    let kept = [preferred, current].into_iter().find(|address| is_local(*address));
+    (Some(preferred), kept.or_else(towards_managers).unwrap_or(current))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lost_address_is_replaced_and_a_translated_one_is_kept() {
+        let ip = |last: u8| IpAddr::from([10, 0, 0, last]);
+        // The advertised and the preferred address, the host's addresses with the one towards the managers first, and the result.
+        for (current, preferred, local, expected) in [
+            (3, None, &[9, 3][..], (Some(3), 3)),
+            (3, None, &[9], (None, 3)),
+            (3, Some(3), &[33], (Some(3), 33)),
+            (33, Some(3), &[9, 33], (Some(3), 33)),
+            (33, Some(3), &[33, 3], (Some(3), 3)),
+            (3, Some(3), &[], (Some(3), 3)),
+        ] {
+            let is_local = |address| local.iter().any(|last| ip(*last) == address);
+            let chosen = choose(ip(current), preferred.map(ip), is_local, || local.first().copied().map(ip));
+            assert_eq!(chosen, (expected.0.map(ip), ip(expected.1)), "{current} {preferred:?} {local:?}");
+        }
+    }
+}

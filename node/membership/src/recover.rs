@@ -1,0 +1,207 @@
+//! `cluster recover`: this host goes on as the only manager of its cluster, from what it has or from a backup. Containers run on, here and
+//! everywhere: the agents find the new manager, whose incarnation is higher than all that they have heard.
+//!
+//! The new log is written beside the old one, and counts from the moment that the node's identity names it. So a crash leaves either the old
+//! manager or the new one.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_api::pb::ca_client::CaClient;
+use cluster_api::{ApiError, Kind, pb, tls};
+use cluster_manager::recovery::{self, Heir, Recovered};
+use cluster_manager::{Clock as _, SystemClock, ca};
+use cluster_raft::{PlainDial, RaftConfig, Remains, Timing, refound};
+use cluster_types::NodeId;
+
+use crate::encryption::Sealed;
+use crate::host::Host;
+use crate::identity_store::StoredIdentity;
+use crate::member::Member;
+use crate::raft_directory::fresh;
+use cluster_host::error::DaemonError;
+use cluster_host::{address, machine};
+
+/// How long another manager may take to answer.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// What was asked for.
+pub(crate) struct Asked {
+    pub(crate) first: pb::RecoverRequest,
+    /// None for what this manager has.
+    pub(crate) backup: Option<Vec<u8>>,
+}
+
+/// Recovers, or says only what that would mean.
+///
+/// # Errors
+/// When there is nothing to recover from, the other managers can go on by themselves, or the disk refuses: then all is as before.
+pub(crate) async fn recover(host: &Host, slot: &mut Option<Member>, asked: Asked) -> Result<pb::RecoverResponse, DaemonError> {
+    let pb::RecoverRequest { confirmed, force, advertise_address, .. } = asked.first;
+    let backup = asked.backup.map(|bytes| recovery::read_backup(&bytes)).transpose()?;
+    let heir = heir(host, slot.as_ref(), &advertise_address)?;
+    let report = report(slot.as_ref(), backup.as_ref(), &heir).await?;
+    if !confirmed {
+        return Ok(report);
+    }
+    if !report.objection.is_empty() && !force {
+        return Err(ApiError::precondition(report.objection).hint("`--force` recovers all the same").into());
+    }
+    let before = match slot.take() {
+        Some(member) => {
+            let identity = member.identity.clone();
+            member.stop(host).await;
+            Some(identity)
+        }
+        None => None,
+    };
+    let founding =
+        Founding { data_dir: host.config.data_dir.clone(), sealed: host.sealed(), life: host.config.certificate_life, heir, backup };
+    let founded =
+        tokio::task::spawn_blocking(move || founding.found()).await.map_err(DaemonError::host("founding the managers' group anew"));
+    match founded.and_then(|founded| founded) {
+        Ok(identity) => *slot = Some(Member::start(host, identity).await?),
+        Err(error) => {
+            if let Some(before) = before {
+                *slot = Some(Member::resume(host, before).await?);
+            }
+            return Err(error);
+        }
+    }
+    tracing::warn!(
+        cluster = report.cluster_name,
+        log_index = report.log_index,
+        "this cluster was recovered: this host is its only manager"
+    );
+    Ok(report)
+}
+
+/// This node, or a new one when it is of no cluster.
+fn heir(host: &Host, member: Option<&Member>, asked: &str) -> Result<Heir, DaemonError> {
+    let asked = Some(asked).filter(|asked| !asked.is_empty());
+    let address = match (asked, member) {
+        (None, Some(member)) => member.identity.advertise,
+        (asked, _) => {
+            let asked = asked.or(host.config.advertise.as_deref());
+            address::choose(asked, host.config.listen.port(), None).map_err(DaemonError::host("finding this node's address"))?.address
+        }
+    };
+    let node = member.map_or_else(|| NodeId::from_bits(rand::random()), |member| member.credentials.identity().node);
+    Ok(Heir { node, address, description: machine::describe(address::underlay(address)) })
+}
+
+/// What is kept, who is given up, and what speaks against it.
+async fn report(member: Option<&Member>, backup: Option<&Remains>, heir: &Heir) -> Result<pb::RecoverResponse, DaemonError> {
+    let raft = member.and_then(Member::raft);
+    let nothing = || {
+        let error = ApiError::precondition("this host is no manager: it has no state of a cluster to go on from");
+        error.hint("run it on the manager that was up last, or give a backup: cluster recover --from FILE")
+    };
+    let view = match (backup, &raft) {
+        (Some(backup), _) => Arc::new(backup.state.view()),
+        (None, Some(raft)) => raft.view(),
+        (None, None) => return Err(nothing().into()),
+    };
+    let cluster = view.cluster().ok_or_else(nothing)?;
+    if member.is_some_and(|member| member.credentials.identity().cluster != cluster.id) {
+        let error = ApiError::precondition(format!("this host is in another cluster than {}, of which the backup is", cluster.name));
+        return Err(error.hint("take it out of that one first: cluster leave").into());
+    }
+    let digest = ca::digest(&cluster.ca.certificate).map_err(DaemonError::host("the cluster's root certificate"))?;
+    let others = view.nodes().filter(|node| node.id != heir.node).filter_map(|node| Some((node, node.manager.as_ref()?.address)));
+    let asked = others.map(async |(node, address)| (node, address, incarnation(address, digest).await));
+    let asked = futures::future::join_all(asked).await;
+    let (own, total) = (usize::from(raft.is_some()), asked.len() + usize::from(raft.is_some()));
+    let answering = own + asked.iter().filter(|(.., incarnation)| incarnation.is_some()).count();
+    let later = asked.iter().find(|(.., incarnation)| incarnation.is_some_and(|incarnation| incarnation > cluster.incarnation));
+    let objection = match later {
+        Some((_, address, _)) => format!("this cluster was recovered already, by the manager at {address}: this host goes there by itself"),
+        None if answering > total / 2 => format!("{answering} of {total} managers answer: that is a majority, which goes on by itself"),
+        None => String::new(),
+    };
+    let given_up = asked.iter().map(|(node, address, incarnation)| pb::GivenUpManager {
+        hostname: node.description.hostname.clone(),
+        address: address.to_string(),
+        answers: incarnation.is_some(),
+    });
+    let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+    Ok(pb::RecoverResponse {
+        cluster_name: cluster.name.clone(),
+        advertise_address: heir.address.to_string(),
+        log_index: view.index().0,
+        written_ms: view.time().0,
+        nodes: count(view.node_count()),
+        services: count(view.service_count()),
+        tasks: count(view.task_count()),
+        given_up: given_up.collect(),
+        objection,
+    })
+}
+
+/// Which recovery of the cluster a manager is of; none when it does not answer.
+async fn incarnation(address: SocketAddr, digest: [u8; 32]) -> Option<u64> {
+    let mut client = CaClient::new(tls::connect_pinned(&address.to_string(), digest).ok()?);
+    let root = tokio::time::timeout(PATIENCE, client.get_root(pb::GetRootRequest {})).await.ok()?;
+    // One that answers with an error is there all the same.
+    root.map(|root| root.into_inner().incarnation).or_else(|status| if is_there(&status) { Ok(0) } else { Err(status) }).ok()
+}
+
+fn is_there(status: &tonic::Status) -> bool {
+    status.code() == tonic::Code::Unimplemented || matches!(ApiError::from(status).kind, Kind::Precondition)
+}
+
+/// All that the new log is made from.
+struct Founding {
+    data_dir: PathBuf,
+    sealed: Sealed,
+    life: Duration,
+    heir: Heir,
+    backup: Option<Remains>,
+}
+
+impl Founding {
+    /// Writes the log, then the identity that names it. Blocks on the disk.
+    fn found(self) -> Result<StoredIdentity, DaemonError> {
+        let Self { data_dir, sealed, life, heir, backup } = self;
+        let remains = match backup {
+            Some(backup) => backup,
+            None => {
+                Remains::read(&data_dir.join("raft"), sealed.keyring.seals()).map_err(DaemonError::host("reading this manager's log"))?
+            }
+        };
+        let Recovered { state, raft_id } = recovery::recover(remains.state, &heir, SystemClock::default().wall())?;
+        let view = state.view();
+        let certified = ca::certify_own(&view, heir.node, life)?.zip(view.cluster().map(|cluster| (cluster.id, cluster.incarnation)));
+        let Some(((issued, key), (cluster_id, incarnation))) = certified else {
+            return Err(ApiError::internal("the recovered state does not know this manager").into());
+        };
+        // A backup may be of a cluster that seals, and this host new to it.
+        if let Some(sealing) = view.cluster().and_then(|cluster| cluster.sealing.as_ref()) {
+            sealed.keyring.turn(sealing.unlock).map_err(DaemonError::host("making this manager's keyring"))?;
+        }
+        let config = RaftConfig {
+            dir: fresh(&data_dir, raft_id),
+            raft_id,
+            cluster_id,
+            address: heir.address,
+            dial: Arc::new(PlainDial),
+            timing: Timing::default(),
+            seals: sealed.keyring.seals().clone(),
+        };
+        refound(&config, &state, remains.term).map_err(DaemonError::host("writing the new log"))?;
+        let identity = StoredIdentity {
+            preferred_address: None,
+            certificate: issued.certificate_pem,
+            key,
+            root: issued.root_pem,
+            advertise: heir.address,
+            raft_id: Some(raft_id),
+            managers: vec![heir.address.to_string()],
+            incarnation,
+        };
+        sealed.identities.save(&identity).map_err(DaemonError::host("keeping this node's identity"))?;
+        Ok(identity)
+    }
+}

@@ -1,0 +1,83 @@
+//! The text that Prometheus reads: version 0.0.4 of its format, which all of its kin know.
+
+use std::fmt::{Display, Write as _};
+
+/// A page of metrics, one family after the other.
+#[derive(Default)]
+pub(crate) struct Page(String);
+
+/// A family: samples of one name. Its labels tell them apart.
+pub(crate) struct Family<'a> {
+    page: &'a mut String,
+    name: &'static str,
+}
+
+impl Page {
+    /// Something that goes up and down.
+    pub(crate) fn gauge(&mut self, name: &'static str, help: &str) -> Family<'_> {
+        self.family(name, "gauge", help)
+    }
+
+    /// Something that only grows while the daemon runs.
+    pub(crate) fn counter(&mut self, name: &'static str, help: &str) -> Family<'_> {
+        self.family(name, "counter", help)
+    }
+
+    /// Counts by classes; its samples are [parts](Family::part).
+    pub(crate) fn histogram(&mut self, name: &'static str, help: &str) -> Family<'_> {
+        self.family(name, "histogram", help)
+    }
+
+    fn family(&mut self, name: &'static str, kind: &str, help: &str) -> Family<'_> {
+        // A text in memory takes all that is written.
+        let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
+        Family { page: &mut self.0, name }
+    }
+
+    pub(crate) fn into_text(self) -> String {
+        self.0
+    }
+}
+
+impl Family<'_> {
+    /// The only sample.
+    pub(crate) fn is(mut self, value: impl Display) {
+        self.sample(&[], value);
+    }
+
+    /// One of several.
+    pub(crate) fn sample(&mut self, labels: &[(&str, &str)], value: impl Display) {
+        self.part("", labels, value);
+    }
+
+    /// One whose name has an ending.
+    pub(crate) fn part(&mut self, ending: &str, labels: &[(&str, &str)], value: impl Display) {
+        self.page.extend([self.name, ending]);
+        for (place, (label, text)) in labels.iter().enumerate() {
+            let _ = write!(self.page, "{}{label}=\"{}\"", if place == 0 { '{' } else { ',' }, escaped(text));
+        }
+        let _ = writeln!(self.page, "{} {value}", if labels.is_empty() { "" } else { "}" });
+    }
+}
+
+/// A label's text: it may hold anything.
+fn escaped(text: &str) -> String {
+    text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_has_families_with_their_samples() {
+        let mut page = Page::default();
+        page.gauge("a_bytes", "Some bytes.").is(7);
+        let mut family = page.counter("b_total", "Some others.");
+        family.sample(&[("state", "up")], 0.5);
+        family.sample(&[("state", "a \"b\"\n\\"), ("x", "")], 1);
+        let text = "# HELP a_bytes Some bytes.\n# TYPE a_bytes gauge\na_bytes 7\n# HELP b_total Some others.\n# TYPE b_total counter\n\
+                    b_total{state=\"up\"} 0.5\nb_total{state=\"a \\\"b\\\"\\n\\\\\",x=\"\"} 1\n";
+        assert_eq!(page.into_text(), text);
+    }
+}

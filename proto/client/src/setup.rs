@@ -1,0 +1,208 @@
+//! The protocol that installs or removes `cluster` on a host, for `node add`, `init HOST` and `uninstall`.
+//!
+//! The client copies the binary to the host over one SSH connection, starts it there, and exchanges
+//! JSON lines with it. The host's side is the crate `cluster-install`. It rolls back every change that
+//! the client has not confirmed when the connection closes.
+
+use std::time::Duration;
+
+use cluster_api::pb;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+use crate::failure::Failure;
+
+/// The longest time that a daemon may take to start on a slow host.
+pub const SLOW_START: Duration = Duration::from_secs(600);
+/// Where the program belongs.
+pub const PROGRAM: &str = "/usr/bin/cluster";
+/// The program as it came, until it is put there.
+pub const FRESH: &str = "/usr/bin/.cluster-new";
+
+/// What the caller wants.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Ask {
+    /// Whether the machine could take part. Nothing is changed.
+    Check(Part, Via),
+    /// It takes part: program, unit, daemon, cluster.
+    Enter(Part, Via),
+    /// Reverts what was begun.
+    Undo,
+    /// All is well: nothing of it is to be undone.
+    Keep,
+    /// Everything goes but volumes.
+    Remove {
+        /// Whatever the cluster says, or when it cannot be asked.
+        force: bool,
+    },
+}
+
+/// The machine's part in a cluster.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum Part {
+    /// The first manager of a new one.
+    First(First),
+    /// A further node.
+    Further {
+        /// The cluster's id.
+        cluster: String,
+        /// Its role is in it.
+        token: String,
+        /// Of a manager.
+        address: String,
+        /// The address that other nodes reach this one at. It is chosen automatically if empty.
+        advertise: String,
+        /// The overlay's UDP port.
+        data_port: u32,
+    },
+}
+
+/// How ssh reached the machine.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Via {
+    /// The host in `USER@HOST`.
+    pub host: String,
+    /// Whether SSH used port 22.
+    pub is_default_port: bool,
+}
+
+/// A new cluster, as `init` has it. What is empty or zero is filled in.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct First {
+    /// The cluster's name.
+    pub name: String,
+    /// The address that other nodes reach this one at.
+    pub advertise: String,
+    /// The address pool of the networks.
+    pub pool: String,
+    /// The prefix length of each network.
+    pub network_prefix: u32,
+    /// The overlay's UDP port.
+    pub data_port: u32,
+    /// Whether managers must be unlocked after a restart.
+    #[serde(default)]
+    pub autolock: bool,
+}
+
+/// What the machine answers.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Told {
+    /// More is to come.
+    Line(Line),
+    /// The request has succeeded.
+    Done(Standing),
+    /// The request has failed.
+    Failed(Refusal),
+}
+
+/// A failure on its way.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Refusal {
+    /// The error code.
+    pub code: String,
+    /// The message.
+    pub what: String,
+    /// The causes, outermost first.
+    pub causes: Vec<String>,
+    /// The suggested fixes.
+    pub fixes: Vec<String>,
+    /// The state that the host was left in.
+    pub note: Option<String>,
+}
+
+/// A check that was made, or a step.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Line {
+    /// The outcome.
+    pub word: Word,
+    /// The name of the check or the step.
+    pub check: String,
+    /// The details.
+    pub result: String,
+}
+
+/// What came of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Word {
+    /// It has passed.
+    Ok,
+    /// It was skipped.
+    Skip,
+    /// It has passed with a warning.
+    Warn,
+    /// It has failed.
+    Fail,
+}
+
+/// Where the machine stands.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Standing {
+    /// The host's name.
+    pub hostname: String,
+    /// Empty while it is no node.
+    pub node: String,
+    /// Whether nothing was left to do.
+    pub was_member: bool,
+    /// Of a first manager: what `init` says.
+    pub cluster: String,
+    /// The advertised address of a first manager.
+    pub address: String,
+    /// Why that address was chosen.
+    pub reason: String,
+    /// With autolock.
+    #[serde(default)]
+    pub unlock_key: String,
+}
+
+impl Line {
+    /// Creates the line of a check or a step.
+    pub fn new(word: Word, check: &str, result: impl Into<String>) -> Self {
+        Self { word, check: check.to_owned(), result: result.into() }
+    }
+
+    /// `  ok    clock        12 ms apart`, with the machine's name before the check where there are several.
+    pub fn text(&self, machine: &str) -> String {
+        let word = match self.word {
+            Word::Ok => "ok",
+            Word::Skip => "skip",
+            Word::Warn => "warn",
+            Word::Fail => "FAIL",
+        };
+        format!("  {word:<5} {machine}{:<12} {}", self.check, self.result).trim_end().to_owned()
+    }
+}
+
+impl From<pb::JoinResponse> for Line {
+    fn from(told: pb::JoinResponse) -> Self {
+        Self { word: if told.skipped { Word::Skip } else { Word::Ok }, check: told.check, result: told.result }
+    }
+}
+
+impl From<First> for pb::InitRequest {
+    fn from(first: First) -> Self {
+        let network = pb::NetworkPool { pool: first.pool, network_prefix: first.network_prefix, data_port: first.data_port };
+        Self { name: first.name, advertise_address: first.advertise, network: Some(network), autolock: first.autolock }
+    }
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        let failure = refusal.causes.into_iter().fold(Self::new(&refusal.code, refusal.what), Self::cause);
+        Self { fixes: refusal.fixes, note: refusal.note, ..failure }
+    }
+}
+
+/// Which build runs here.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Running {
+    /// The SHA-256 of the binary.
+    pub digest: String,
+    /// Why the last one that came was given up; empty when none was.
+    pub trouble: String,
+}
+
+/// Returns the SHA-256 of `bytes` in hexadecimal.
+#[must_use]
+pub fn hex(bytes: &[u8]) -> String {
+    format!("{:x}", Sha256::digest(bytes))
+}
