@@ -6,9 +6,9 @@ use clap::{Parser, Subcommand};
 use cluster_client::{Failure, Host};
 
 use crate::commands::{
-    attach, backup, bench, certificate, commit, completions, config, context, cp, daemon, doctor, events, exec, image, init, join,
-    join_token, leave, login, logout, logs, network, node, port_forward, rebalance, recover, registry, rollout, route, secret, service,
-    stack, stats, status, system, token, top, uninstall, unlock, unlock_key, update, upgrade, volume, why,
+    attach, backup, certificate, commit, completions, config, context, cp, daemon, doctor, events, exec, image, init, join, join_token,
+    leave, login, logout, logs, network, node, port_forward, rebalance, recover, registry, rollout, route, secret, service, stack, stats,
+    status, system, token, top, uninstall, unlock, unlock_key, update, upgrade, volume, why,
 };
 use crate::target::{Said, environment};
 use cluster_install::Successor;
@@ -187,8 +187,8 @@ pub(crate) enum Command {
     #[command(hide = true)]
     Setup,
     /// Measure: each prints one JSON line
-    #[command(subcommand)]
-    Bench(bench::Bench),
+    #[command(subcommand, hide = true)]
+    Bench(cluster_bench::Bench),
 }
 
 #[cfg(test)]

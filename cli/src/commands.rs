@@ -3,7 +3,6 @@
 
 pub(crate) mod attach;
 pub(crate) mod backup;
-pub(crate) mod bench;
 pub(crate) mod certificate;
 pub(crate) mod commit;
 pub(crate) mod completions;

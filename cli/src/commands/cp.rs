@@ -9,8 +9,8 @@ use bytes::Bytes;
 use clap::Args;
 use cluster_api::pb;
 use cluster_api::pb::errand::What;
+use cluster_archive::{Source, pack, unpack};
 use cluster_client::{CHUNK, Call, Client, Failure, Heard};
-use cluster_runtime::archive::{Source, pack, unpack};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 

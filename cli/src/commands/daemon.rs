@@ -27,7 +27,7 @@ pub(crate) struct Daemon {
     #[arg(long, value_name = "HOST[:PORT]", env = "CLUSTER_ADVERTISE_ADDR")]
     advertise_addr: Option<String>,
     /// What runs containers
-    #[arg(long, value_enum, env = "CLUSTER_RUNTIME")]
+    #[arg(long, value_enum, env = "CLUSTER_RUNTIME", hide = true)]
     runtime: Option<Runtime>,
     /// Address and port for monitors: /metrics (Prometheus) and /healthz, for whoever reaches it; off when absent
     #[arg(long, value_name = "ADDRESS:PORT", env = "CLUSTER_METRICS_ADDR")]
@@ -60,6 +60,7 @@ enum Runtime {
     /// Real containers
     Embedded,
     /// Containers that exist in memory only
+    #[value(hide = true)]
     Fake,
 }
 

@@ -1,8 +1,8 @@
 //! `inspect --pretty` and `rollout status`: a service in lines for people.
 
 use cluster_client::{NodeView, ServiceView, node_loss, rfc3339};
-use cluster_decide::reach::reaches;
 use cluster_types::bytes::print_bytes;
+use cluster_types::reach::reaches;
 use cluster_types::{FailureAction, HealthSpec, HealthTest, ServiceMode, Timestamp, UpdateConfig, UpdateOrder, UpdateState};
 
 use super::age;

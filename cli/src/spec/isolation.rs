@@ -2,7 +2,7 @@
 
 use clap::Args;
 use cluster_client::Failure;
-use cluster_runtime::DOCKER_ACCESS_LABEL;
+use cluster_types::DOCKER_ACCESS_LABEL;
 use cluster_types::isolation::is_access;
 use cluster_types::{ContainerSpec, DeviceMount, SecurityOption, Shared};
 

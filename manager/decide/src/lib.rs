@@ -30,7 +30,6 @@ mod orchestrate;
 mod pass;
 pub mod preview;
 pub mod progress;
-pub mod reach;
 pub mod reap;
 pub mod rebalance;
 mod restart;
@@ -46,6 +45,7 @@ mod stopping;
 mod template;
 pub mod validate;
 pub mod values;
+pub mod volume_access;
 pub mod volume_move;
 
 #[cfg(test)]

@@ -8,7 +8,6 @@
 pub mod agent;
 mod ahead;
 mod applier;
-pub mod bench;
 pub mod clock;
 pub mod data_path;
 pub mod dial;
@@ -23,7 +22,6 @@ mod usage;
 mod worker;
 
 pub use agent::{Agent, AgentConfig, AgentStatus, Presence};
-pub use bench::FakeFleet;
 pub use clock::{Clock, SystemClock};
 pub use data_path::{DataPath, NoDataPath};
 pub use dial::{Dial, DialError};

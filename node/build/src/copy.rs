@@ -15,9 +15,10 @@ use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
+use cluster_archive as archive;
 use cluster_dockerfile::{Copy, Ignored, fits};
 use cluster_image::Hold;
-use cluster_runtime::{archive, overlay};
+use cluster_runtime::overlay;
 use rustix::fs::{
     AtFlags, CWD, FileType, Mode, OFlags, Stat, Timespec, Timestamps, XattrFlags, fchmod, fchown, fgetxattr, fsetxattr, fstat, futimens,
     linkat, mkdirat, mknodat, openat, readlinkat, statat, symlinkat, unlinkat, utimensat,

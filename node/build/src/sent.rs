@@ -5,9 +5,9 @@ use std::fs;
 use std::io::{self, Read};
 use std::path::PathBuf;
 
+use cluster_archive::{self as archive, Listing};
 use cluster_dockerfile::{Owned, Sharing};
 use cluster_runtime::RuntimeError;
-use cluster_runtime::archive::{self, Listing};
 
 use crate::caches::{Borrowed, Caches};
 use crate::{BuildError, Builder};

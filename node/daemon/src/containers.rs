@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use cluster_agent::{DataPath, NoDataPath, NoStore, Store};
 use cluster_build::{Builder, Turns};
+use cluster_fake_runtime::FakeRuntime;
 use cluster_image::{ImageStore, StoreConfig};
 use cluster_network::{HostNetwork, NetworkConfig};
 use cluster_router::Routers;
-use cluster_runtime::{EmbeddedConfig, EmbeddedRuntime, FakeRuntime, LogLimits, Runtime, ShimCommand};
+use cluster_runtime::{EmbeddedConfig, EmbeddedRuntime, LogLimits, Runtime, ShimCommand};
 use cluster_standalone::{Plain, PlainConfig};
 
 use crate::data_path::HostDataPath;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::{ApiError, FieldError, Kind, pb, status::code};
+use cluster_archive as archive;
 use cluster_build::{BuildError, Builder, Event, Order, Sent, What};
 use cluster_dockerfile::{Network, Options};
 use cluster_image::Image;
-use cluster_runtime::archive;
 use cluster_types::{ImageRef, Limits};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

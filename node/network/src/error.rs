@@ -77,12 +77,12 @@ pub enum NetworkError {
 
 impl NetworkError {
     /// Puts the step in front of what the kernel said.
-    pub(crate) fn kernel<E: std::fmt::Display>(step: &'static str) -> impl FnOnce(E) -> Self {
+    pub fn kernel<E: std::fmt::Display>(step: &'static str) -> impl FnOnce(E) -> Self {
         move |reason| Self::Kernel { step, reason: reason.to_string() }
     }
 
     /// Puts the step in front of an error of the file system.
-    pub(crate) fn file(step: &'static str) -> impl FnOnce(std::io::Error) -> Self {
+    pub fn file(step: &'static str) -> impl FnOnce(std::io::Error) -> Self {
         move |source| Self::File { step, source }
     }
 }

@@ -7,7 +7,6 @@
 //! of managers; the runtime attaches containers, the agent applies views.
 
 pub mod attachment;
-pub mod bench;
 mod conntrack;
 mod distribution;
 mod echo;
@@ -22,6 +21,7 @@ mod ingress;
 mod link;
 pub mod names;
 pub mod namespace;
+pub mod neighbor;
 mod netfilter;
 mod news;
 mod nft;

@@ -11,7 +11,7 @@ use nix::sched::{CloneFlags, setns, unshare};
 use crate::{NetworkError, sysctl};
 
 /// What a thread does inside a namespace.
-pub(crate) trait Work<T>: FnOnce() -> Result<T, NetworkError> + Send + 'static {}
+pub trait Work<T>: FnOnce() -> Result<T, NetworkError> + Send + 'static {}
 
 impl<T, F: FnOnce() -> Result<T, NetworkError> + Send + 'static> Work<T> for F {}
 
@@ -36,7 +36,7 @@ pub(crate) async fn nameless<T: Send + 'static>(work: impl Work<T>) -> Result<T,
 ///
 /// # Errors
 /// When it is none, the kernel refuses, or the work fails.
-pub(crate) async fn visit<T: Send + 'static>(path: PathBuf, work: impl Work<T>) -> Result<T, NetworkError> {
+pub async fn visit<T: Send + 'static>(path: PathBuf, work: impl Work<T>) -> Result<T, NetworkError> {
     on_a_thread(move || {
         enter(&File::open(&path).map_err(NetworkError::file("opening a network namespace"))?)?;
         work()
@@ -45,7 +45,7 @@ pub(crate) async fn visit<T: Send + 'static>(path: PathBuf, work: impl Work<T>) 
 }
 
 /// Takes the calling thread into a namespace. Only for [`Work`].
-pub(crate) fn enter(namespace: &File) -> Result<(), NetworkError> {
+pub fn enter(namespace: &File) -> Result<(), NetworkError> {
     setns(namespace.as_fd(), CloneFlags::CLONE_NEWNET).map_err(NetworkError::kernel("entering a network namespace"))
 }
 

@@ -10,12 +10,10 @@ use std::path::{Path, PathBuf};
 
 use cluster_types::{ContainerSpec, Mount, MountKind};
 
+use cluster_types::DOCKER_ACCESS_LABEL;
+
 use crate::RuntimeError;
 use crate::record::private_dir;
-
-/// The label of a container that says what it may do at the socket: `none`, `read` or `full`. Without it a task's may read, and one that
-/// somebody runs by hand may do what he may: all.
-pub const DOCKER_ACCESS_LABEL: &str = "cluster.docker-access";
 
 /// The socket's name in its folder.
 const NAME: &str = "docker.sock";

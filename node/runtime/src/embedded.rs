@@ -6,6 +6,7 @@
 
 mod adopt;
 mod attach;
+mod bundle;
 mod config;
 mod connect;
 mod container;
@@ -46,14 +47,14 @@ pub use config::{EmbeddedConfig, ImageSource, LocalImage, ShimCommand};
 pub use freeze::Frozen;
 pub use left::end_left;
 
-use crate::archive::Copy;
 use crate::cgroup::{Layout, scope};
 use crate::log::reader;
-use crate::record::{Folder, Record, boot_id, private_dir};
+use crate::record::{Folder, boot_id, private_dir};
 use crate::{
     ContainerConfig, ContainerEvent, Exec, Execution, ImageHold, LogOptions, LogStream, ProbeOutcome, Runtime, RuntimeError, Usage,
     VolumeSize,
 };
+use cluster_archive::Copy;
 use container::Container;
 use spawner::Spawner;
 
@@ -116,21 +117,9 @@ impl EmbeddedRuntime {
         self.shared.folder(task).upper()
     }
 
-    /// The parent cgroup for containers that other runtimes start in benchmarks.
-    pub(crate) fn cgroup_parent(&self) -> String {
-        let [outside_scope, _] = self.shared.cgroup_parents();
-        outside_scope
-    }
-
     /// Where everything is kept.
-    pub(crate) fn data_dir(&self) -> &Path {
+    pub fn data_dir(&self) -> &Path {
         &self.shared.config.data_dir
-    }
-
-    /// What a container without a network would be started from; nothing is prepared.
-    pub(crate) async fn record_of(&self, config: &ContainerConfig) -> Result<Record, RuntimeError> {
-        let (image, _) = self.shared.config.images.ensure(&config.spec.container.image).await?;
-        Ok(prepare::record(&self.shared, config, image, None))
     }
 }
 

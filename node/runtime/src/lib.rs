@@ -4,17 +4,13 @@
 //! [`fake`] for simulations and benchmarks, and the embedded runtime (a keeper process for each container). Both pass the same conformance suite.
 
 pub mod allocator;
-pub mod archive;
 mod async_fd;
-pub mod bench;
 mod cgroup;
 pub mod changes;
-pub mod conformance;
 pub mod disk;
 mod docker_socket;
 pub mod embedded;
 pub mod exec;
-pub mod fake;
 mod floor;
 pub mod grant;
 pub mod log;
@@ -33,10 +29,9 @@ mod standalone;
 mod terminal;
 pub mod usage;
 
-pub use docker_socket::{DOCKER_ACCESS_LABEL, DockerSockets, is_docker_socket};
+pub use docker_socket::{DockerSockets, is_docker_socket};
 pub use embedded::{EmbeddedConfig, EmbeddedRuntime, Frozen, ImageSource, LocalImage, ShimCommand, end_left};
 pub use exec::{Control, Exec, Execution, TerminalSize};
-pub use fake::{FakeProbe, FakeRuntime};
 pub use log::LogLimits;
 pub use record::Tree;
 pub use runtime::{ContainerConfig, ContainerEvent, ImageHold, LogLine, LogOptions, LogStream, ProbeOutcome, Runtime, RuntimeError};

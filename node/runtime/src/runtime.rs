@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 
 use crate::Standalone;
-use crate::archive::Copy;
 use crate::exec::{Exec, Execution};
 use crate::usage::{Usage, VolumeSize};
+use cluster_archive::Copy;
 
 /// What a container is made from.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -84,7 +84,7 @@ fn container(layout: &Layout, place: &Place, links: &Links, texts: &mut Texts) -
 
 /// The wall clock of the moment when this was asked first, and the time since: nobody can set it back, and readings of a daemon that was started
 /// anew are later than those before.
-pub(crate) fn now_ns() -> u64 {
+pub fn now_ns() -> u64 {
     static BEGUN: LazyLock<(Instant, Duration)> =
         LazyLock::new(|| (Instant::now(), SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()));
     let (begun, wall) = *BEGUN;

@@ -6,7 +6,6 @@ mod containers {
     #[cfg(target_arch = "x86_64")]
     mod abi;
     mod attach;
-    mod bench;
     mod compared;
     mod exec;
     pub(crate) mod fixture;

@@ -36,6 +36,7 @@ pub mod network_view;
 pub mod node;
 pub mod object;
 pub mod placement;
+pub mod reach;
 pub mod rollout;
 pub mod route;
 pub mod service;
@@ -82,6 +83,7 @@ pub use network_view::{
 pub use node::{ManagerSeat, Node, NodeDescription, NodeState, NodeStatus, Platform};
 pub use object::{Meta, Object, ObjectKey, ObjectKind, Version};
 pub use placement::{Affinity, AffinityTarget, GenericGrant, GenericNeeds, GenericPool, GenericPools, NodeLoss, Placement, Ranking};
+pub use reach::DOCKER_ACCESS_LABEL;
 pub use rollout::{Author, FailureAction, Ratio, Revision, Scaling, Steer, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus};
 pub use route::{Route, Routing, Scheme};
 pub use service::{Service, Unplaced};

@@ -4,9 +4,9 @@ use std::io::{self, Read as _, Write};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use cluster_archive::pack_folder;
 use cluster_compose::Folder;
 use cluster_compose::stack::{Found, Luggage, MOST_BYTES};
-use cluster_runtime::archive::pack_folder;
 
 /// The disk of this host.
 pub(super) struct Disk;

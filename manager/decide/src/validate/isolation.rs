@@ -9,7 +9,7 @@ use cluster_types::{ContainerSpec, DeviceMount, DeviceRule, Shared};
 use super::Problems;
 use super::mounts::{components, is_plain};
 use super::words::Words;
-use crate::reach::DOCKER_ACCESS;
+use cluster_types::DOCKER_ACCESS_LABEL;
 
 /// What each container has in its `/dev` already.
 const OWN: [&str; 16] = [
@@ -38,8 +38,8 @@ pub(super) fn check(problems: &mut Problems, container: &ContainerSpec) {
             problems.add("", format!("{} is no rule for devices: write it like `c 189:* rmw`", Words(rule)));
         }
     });
-    if let Some(access) = container.labels.get(DOCKER_ACCESS).filter(|access| !["none", "read", "full"].contains(&access.as_str())) {
-        problems.add("labels", format!("{DOCKER_ACCESS} is {}: write none, read or full", Words(access)));
+    if let Some(access) = container.labels.get(DOCKER_ACCESS_LABEL).filter(|access| !["none", "read", "full"].contains(&access.as_str())) {
+        problems.add("labels", format!("{DOCKER_ACCESS_LABEL} is {}: write none, read or full", Words(access)));
     }
     if isolation.has(Shared::Uts) && (container.hostname.is_some() || container.domain.is_some()) {
         problems.add("hostname", "the container has the name of its host: leave one of the two out");

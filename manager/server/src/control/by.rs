@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use cluster_api::callers::CallerKind;
 use cluster_api::{ApiError, Caller, FieldError};
-use cluster_decide::reach::{reach_by_volume, reaches};
+use cluster_decide::volume_access::reach_by_volume;
 use cluster_state::View;
+use cluster_types::reach::reaches;
 use cluster_types::{Author, ServiceSpec, limits};
 use tonic::{Request, Status};
 

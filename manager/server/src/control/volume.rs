@@ -8,9 +8,9 @@ use std::sync::Arc;
 use cluster_api::pb;
 use cluster_api::pb::errand::What;
 use cluster_api::status::{ApiError, Kind, code};
-use cluster_decide::reach::volume_reach;
 use cluster_decide::validate::names_volume;
 use cluster_state::View;
+use cluster_types::reach::volume_reach;
 use cluster_types::{Change, Content, Meta, Named, NamedId, NamedKind, NamedStep, Node, NodeId, NodeState, Object, Task, Volume};
 
 use super::by::By;

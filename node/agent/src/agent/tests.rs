@@ -11,7 +11,7 @@ use cluster_api::pb::from_node::Item as From;
 use cluster_api::pb::manager_message::Item;
 use cluster_api::pb::to_node::Item as To;
 use cluster_api::{ApiError, pb};
-use cluster_runtime::FakeRuntime;
+use cluster_fake_runtime::FakeRuntime;
 use cluster_types::{ContainerSpec, Delivery, DesiredState, ImageAhead, ServiceId, TaskAssignment, TaskId, TaskSpec, TaskState};
 use tonic::{Code, Status};
 
@@ -453,26 +453,6 @@ async fn a_renewal_is_passed_on() {
     let session = lab.manager.welcome(1).await;
     session.say(Item::RenewNow(pb::RenewNow {})).await;
     eventually("asked to renew", || agent.status().renewals_wanted == 1).await;
-}
-
-#[tokio::test]
-async fn a_fleet_runs_and_counts_what_was_acknowledged() {
-    let mut manager = FakeManager::start().await;
-    let address = manager.address.clone();
-    let nodes = (0..5).map(|number| crate::bench::FleetNode { node: NodeId::from_bits(number), dial: Arc::new(Plain) });
-    let fleet = crate::FakeFleet::start(nodes.collect(), vec![address]).await.unwrap();
-    let mut sessions = Vec::new();
-    for number in 0..5 {
-        let mut session = manager.welcome(1).await;
-        session.assign(&full(vec![running(number)])).await;
-        session.until(task(number), TaskState::Running).await;
-        session.confirm().await;
-        sessions.push(session);
-    }
-    fleet.connected(Duration::from_secs(30)).await.unwrap();
-    fleet.acknowledged_tasks(5, Duration::from_secs(30)).await.unwrap();
-    assert_eq!(fleet.progress(), crate::bench::FleetProgress { sessions: 5, running: 5, acknowledged: 5 });
-    fleet.shutdown().await;
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Files that are copied into and out of a container, as a tar.
 
 use cluster_api::pb;
-use cluster_runtime::archive::{Copy, Source};
+use cluster_archive::{Copy, Source};
 
 /// What comes out.
 pub(super) fn out(wanted: pb::CopyOut) -> Copy {

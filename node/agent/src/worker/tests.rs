@@ -5,7 +5,7 @@ mod health;
 use std::fs::OpenOptions;
 use std::path::Path;
 
-use cluster_runtime::FakeRuntime;
+use cluster_fake_runtime::FakeRuntime;
 use cluster_types::{ContainerSpec, DesiredState, ServiceId, TaskAssignment, TaskSpec, TaskState};
 use proptest::prelude::*;
 use tokio_util::task::AbortOnDropHandle;

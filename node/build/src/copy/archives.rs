@@ -4,8 +4,8 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::fd::OwnedFd;
 
+use cluster_archive as archive;
 use cluster_image::uncompressed;
-use cluster_runtime::archive;
 use rustix::fs::{FileType, Stat};
 
 use crate::place::{Owner, path_of};

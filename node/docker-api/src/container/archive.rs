@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use cluster_archive::{self as archive, Copy, Stat};
 use cluster_runtime::Execution;
-use cluster_runtime::archive::{self, Copy, Stat};
 use cluster_standalone::{Container, Plain};
 use futures::{FutureExt as _, StreamExt as _};
 use http::{HeaderValue, StatusCode};

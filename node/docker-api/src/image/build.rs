@@ -61,7 +61,7 @@ impl Progress {
 /// Has the daemon build from the files in a folder. The build ends when this is dropped.
 pub(super) async fn run(engine: &Engine, order: pb::BuildOrder, folder: &Path, progress: &Progress) -> Result<pb::Image, Fault> {
     let names = order.names.iter().map(|name| parsed(name)).collect::<Result<Vec<_>, _>>()?;
-    let mark = cluster_runtime::archive::mark(folder).map_err(Fault::failed)?;
+    let mark = cluster_archive::mark(folder).map_err(Fault::failed)?;
     // What was to be pulled anew has been.
     let order = pb::BuildOrder { folder: folder.to_string_lossy().into_owned(), mark, pull: false, ..order };
     let asked = stream::iter([pb::BuildImageRequest { order: Some(order), ..Default::default() }]);

@@ -57,8 +57,7 @@ impl Unpacked {
     /// Unpacks a tar, which may be compressed. Nothing of it leads out of the folder.
     pub(super) async fn of(engine: &Engine, tar: Pieces) -> Result<Self, Fault> {
         let files = Self::empty(engine)?;
-        read(tar, |tar| cluster_runtime::archive::unpack_into(cluster_image::uncompressed(tar)?, &files.folder, None, ROOM).map(|()| files))
-            .await
+        read(tar, |tar| cluster_archive::unpack_into(cluster_image::uncompressed(tar)?, &files.folder, None, ROOM).map(|()| files)).await
     }
 
     pub(super) fn path(&self) -> &Path {

@@ -113,7 +113,7 @@ impl HostNetwork {
     }
 
     /// Bytes of the whole document of rules.
-    pub(crate) async fn document_bytes(&self) -> usize {
+    pub async fn document_bytes(&self) -> usize {
         self.shared.state.lock().await.rules.rules().document().len()
     }
 

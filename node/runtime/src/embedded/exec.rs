@@ -8,10 +8,10 @@ use futures::FutureExt as _;
 use super::streams::Streams;
 use super::{Shared, failed};
 use crate::RuntimeError;
-use crate::archive::Copy;
 use crate::exec::{Exec, Execution};
 use crate::record::Started;
 use crate::shim::message::{MAX_REQUEST, Reply, Request, Verb};
+use cluster_archive::Copy;
 
 /// Starts a process in a container. It holds up no other verb.
 pub(super) fn exec(shared: &Shared, task: TaskId, exec: Exec) -> Result<Execution, RuntimeError> {

@@ -9,10 +9,10 @@ use cluster_types::{ContainerPhase, Limits, Observed, TaskId};
 
 use super::streams::Streams;
 use super::{EmbeddedRuntime, attach, exec, failed, prepare, remove, start};
-use crate::archive::Copy;
 use crate::record::Folder;
 use crate::shim::message::Verb;
 use crate::{ContainerConfig, Execution, RuntimeError, overlay, signal};
+use cluster_archive::Copy;
 
 impl EmbeddedRuntime {
     /// Prepares a container, also one that was prepared before or has ended: that keeps its files and its log.

@@ -10,8 +10,8 @@ use nix::sched::{CloneFlags, setns};
 use super::exec::{Execution, answer};
 use super::guest::House;
 use super::{fork, visit};
-use crate::archive::Copy;
 use crate::record::Folder;
+use cluster_archive::Copy;
 
 /// Copies and answers, as [`super::exec::run`] does.
 pub(super) fn run(folder: &Folder, copy: &Copy, streams: Vec<OwnedFd>, reply: OwnedFd) -> i32 {

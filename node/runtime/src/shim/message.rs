@@ -12,9 +12,9 @@ use nix::sys::socket::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::archive::Copy;
 use crate::record::{Folder, Started};
 use crate::{Exec, ProbeOutcome};
+use cluster_archive::Copy;
 
 /// Longest request, in bytes: what a user runs comes with its arguments and variables. The kernel takes some more in one packet.
 pub(crate) const MAX_REQUEST: usize = 128 << 10;

@@ -20,9 +20,9 @@ use rustix::mount::mount_bind;
 use super::launch::LaunchError;
 use super::root;
 use super::values::Contents;
-use crate::archive;
 use crate::record::{Folder, Record, private_dir};
 use crate::spec;
+use cluster_archive as archive;
 
 /// Puts all of them on the stage, by their place among the volumes.
 pub(super) fn stage(folder: &Folder, record: &Record, root: BorrowedFd<'_>, contents: &Contents<'_>) -> Result<(), LaunchError> {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::process::Stdio;
 
-use cluster_runtime::bench::{StartBench, other};
+use tokio::process::Command;
 
 use super::fixture::Host;
 use super::isolation::STATUS;
@@ -23,28 +24,36 @@ const LOOK: &str = r#"
     grep -E ':(memory|pids|devices|freezer|cpu.*):' /proc/self/cgroup; grep SigBlk /proc/self/status; ulimit -c; env | grep -v ^HO
 "#;
 
-/// The lines that only we have, marked `+`, and those that only another runtime has, marked `-`.
-async fn differences(runtime: &str) -> Vec<String> {
-    let (host, script) = (Host::new().await, format!("{STATUS}{LOOK}"));
-    let command = ["sh", "-c", &script].map(str::to_owned).to_vec();
-    let bench = StartBench { runtime: host.runtime().clone(), image: "busybox".to_owned(), command, containers: 1, parallel: 1 };
-    let theirs = other(&bench, runtime, host.dir.path()).await.unwrap().unwrap_or_else(|| panic!("{runtime} is missing: see tests/run"));
-    let (ours, _) = host.run(&script, |spec| spec.container.init = false).await;
-    let [ours, theirs] = [&ours, &theirs].map(|text| text.lines().collect::<BTreeSet<_>>());
-    assert!(ours.len() > 60, "{ours:#?}");
-    ours.difference(&theirs).map(|line| format!("+{line}")).chain(theirs.difference(&ours).map(|line| format!("-{line}"))).collect()
+/// Mounts the bundle's overlay and runs it. runc is confused by the empty v2 tree of a hybrid layout.
+const RUNC: &str = r#"
+    umount /sys/fs/cgroup/unified 2>/dev/null
+    mount -t overlay overlay -o "lowerdir=$LOWER,upperdir=upper,workdir=work" rootfs && runc --root "$PWD/state" run --bundle . compared
+"#;
+
+/// Returns the output of a script in runc, with the spec and the image that the embedded runtime would use.
+async fn run_in_runc(host: &Host, script: &str) -> String {
+    let (config, bundle) = (host.config_of(script, |spec| spec.container.init = false), host.dir.path().join("bundle"));
+    let layers = host.runtime().write_bundle(&config, "compared", &bundle).await.unwrap();
+    let lower: Vec<String> = layers.iter().rev().map(|layer| layer.display().to_string()).collect();
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "--propagation", "private", "sh", "-c", RUNC]).env("LOWER", lower.join(":"));
+    let output = command.current_dir(bundle).stdin(Stdio::null()).output().await.unwrap();
+    // runc creates the parent cgroup in hierarchies that the embedded runtime does not clean up.
+    let root = Path::new("/sys/fs/cgroup");
+    for hierarchy in std::fs::read_dir(root).unwrap().flatten().map(|entry| entry.path()).chain([root.into()]) {
+        let _ = std::fs::remove_dir(hierarchy.join(host.runtime().cgroup_parent().trim_start_matches('/')));
+    }
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_sees_what_it_sees_in_runc() {
-    assert_eq!(differences("runc").await, [""; 0]);
-}
-
-/// It started our containers before the launcher was ours.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_container_sees_what_it_sees_in_libcontainer() {
-    let witness = Path::new(env!("CARGO_BIN_EXE_cluster-shim")).with_file_name("examples/witness");
-    // Without a C library it has no filter, and it leaves the loopback down.
-    let known = ["+Seccomp:\t2", "+links lo 0x9", "-Seccomp:\t0", "-links lo 0x8", "-unshares"];
-    assert_eq!(differences(witness.to_str().unwrap()).await, known);
+    let (host, script) = (Host::new().await, format!("{STATUS}{LOOK}"));
+    let theirs = run_in_runc(&host, &script).await;
+    let (ours, _) = host.run(&script, |spec| spec.container.init = false).await;
+    let [ours, theirs] = [&ours, &theirs].map(|text| text.lines().collect::<BTreeSet<_>>());
+    assert!(ours.len() > 60, "{ours:#?}");
+    let (only_ours, only_theirs): (Vec<_>, Vec<_>) = (ours.difference(&theirs).collect(), theirs.difference(&ours).collect());
+    assert_eq!((only_ours, only_theirs), (Vec::new(), Vec::new()));
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_runtime::archive::{Copy, Source, unpack};
+use cluster_archive::{Copy, Source, unpack};
 use cluster_runtime::{Control, Exec, Execution, Runtime, RuntimeError, TerminalSize};
 use cluster_types::TaskId;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use cluster_runtime::archive::Copy;
+use cluster_archive::Copy;
 use cluster_runtime::spec::ImageSettings;
 use cluster_runtime::{
     ContainerConfig, ContainerEvent, EmbeddedConfig, EmbeddedRuntime, Exec, Execution, ImageHold, ImageSource, LocalImage, LogLimits,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_runtime::conformance::{SuiteImages, conformance};
+use cluster_fake_runtime::conformance::{SuiteImages, conformance};
 use cluster_runtime::{EmbeddedRuntime, Runtime, RuntimeError};
 use cluster_types::{ContainerPhase, ContainerSpec, HealthSpec, HealthTest, Mount, MountKind, TaskId, TaskSpec};
 

@@ -29,7 +29,8 @@ async fn inside(test: &str) -> bool {
     inside.args(["--net", "--mount", "--propagation", "private"]).arg(me).env(INSIDE, "1");
     inside.args(["--exact", &format!("containers::network::{test}"), "--nocapture"]);
     let output = tokio::task::spawn_blocking(move || inside.output().unwrap()).await.unwrap();
-    assert!(output.status.success(), "{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && stdout.contains("1 passed"), "{stdout}{}", String::from_utf8_lossy(&output.stderr));
     false
 }
 

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, symlink};
 use std::path::Path;
 
-use cluster_runtime::archive::pack_folder;
+use cluster_archive::pack_folder;
 use cluster_runtime::{Execution, Runtime as _};
 use cluster_types::{Mount, MountKind, Payload, TaskSpec, ValueKind, ValueMount, VolumeMount};
 use tokio::io::AsyncReadExt as _;

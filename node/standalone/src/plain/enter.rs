@@ -1,6 +1,6 @@
 //! The ways to a container that is there: its streams, its end, its files.
 
-use cluster_runtime::archive::Copy;
+use cluster_archive::Copy;
 use cluster_runtime::{Control, Execution, Runtime as _, TerminalSize};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;

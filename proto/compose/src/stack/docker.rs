@@ -1,12 +1,11 @@
 //! Docker's socket in a service, and `x-docker-access`: what it may do there. That is a label of its containers, which their hosts read.
 
-use cluster_types::{Mount, MountKind};
+use cluster_types::{DOCKER_ACCESS_LABEL, Mount, MountKind};
 
 use super::Maker;
 use crate::model::{self, Service};
 
 const KEY: &str = "x-docker-access";
-const LABEL: &str = "cluster.docker-access";
 const SOCKET: &str = "/var/run/docker.sock";
 
 impl Maker<'_> {
@@ -18,7 +17,7 @@ impl Maker<'_> {
             self.note(api, "use_api_socket gives the socket, and no logins to registries: the cluster has its own (cluster login)");
         }
         let Some(given) = service.extensions.get(KEY) else {
-            if let Some(asked) = mount.or(api).filter(|_| !service.labels.contains_key(LABEL)) {
+            if let Some(asked) = mount.or(api).filter(|_| !service.labels.contains_key(DOCKER_ACCESS_LABEL)) {
                 self.note(
                     &asked,
                     format!("docker's socket is given for reading: a service that changes something there needs {KEY}: full"),
@@ -32,7 +31,7 @@ impl Maker<'_> {
         } else if mount.or(api).is_none() {
             self.note(&path, format!("{KEY} has no effect: the service does not mount {SOCKET}"));
         }
-        access.map(|access| (LABEL.to_owned(), access.to_owned()))
+        access.map(|access| (DOCKER_ACCESS_LABEL.to_owned(), access.to_owned()))
     }
 }
 

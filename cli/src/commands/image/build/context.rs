@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use cluster_api::pb;
+use cluster_archive::{self as archive, Listing};
 use cluster_client::Failure;
 use cluster_dockerfile::Ignored;
-use cluster_runtime::archive::{self, Listing};
 use tar::Builder;
 use tokio::sync::mpsc;
 

@@ -1,6 +1,6 @@
 //! Containers that are asked how they are: what is reported, what waits for nobody, and what an agent finds again.
 
-use cluster_runtime::FakeProbe;
+use cluster_fake_runtime::FakeProbe;
 use cluster_types::{Check, HealthSpec, HealthState, HealthTest, TaskStatus};
 
 use super::*;

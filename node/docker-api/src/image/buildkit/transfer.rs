@@ -8,8 +8,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use cluster_archive::Listing;
 use cluster_build::Sent;
-use cluster_runtime::archive::Listing;
 use futures::stream::{self, StreamExt as _};
 use prost::Message as _;
 use tar::{EntryType, Header};

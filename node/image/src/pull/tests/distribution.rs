@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use oci_client::client::{Client, ClientConfig, ClientProtocol, Config, ImageLayer};
-use oci_client::secrets::RegistryAuth;
+use reqwest::Method;
+use sha2::{Digest as _, Sha256};
 
 use super::*;
 use crate::fixture::{config, gzip};
@@ -61,13 +61,29 @@ impl Registry {
         store(StoreConfig { insecure: vec![self.address.clone()], ..StoreConfig::default() })
     }
 
-    async fn push(&self, layers: &[Vec<u8>], auth: &RegistryAuth) {
-        let protocol = ClientProtocol::HttpsExcept(vec![self.address.clone()]);
-        let client = Client::new(ClientConfig { protocol, ..ClientConfig::default() });
-        let packed: Vec<_> = layers.iter().map(|layer| ImageLayer::oci_v1_gzip(gzip(layer), None)).collect();
-        let config = Config::oci_v1(config(layers).to_string().into_bytes(), None);
-        let reference = format!("{}/web:1", self.address).parse().unwrap();
-        client.push(&reference, &packed, config, auth, None).await.unwrap();
+    /// Pushes an image as `web:1` with plain HTTP requests, independently of the image store.
+    async fn push(&self, layers: &[Vec<u8>], login: Option<(&str, &str)>) {
+        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        let send = async |method: Method, url: String, media_type: &str, body: Vec<u8>| {
+            let request = client.request(method, url).header("content-type", media_type).body(body);
+            let request = login.into_iter().fold(request, |request, (user, password)| request.basic_auth(user, Some(password)));
+            request.send().await.unwrap().error_for_status().unwrap()
+        };
+        let (base, binary) = (format!("http://{}/v2/web", self.address), "application/octet-stream");
+        let upload = async |media_type: &str, blob: Vec<u8>| {
+            let (digest, size) = (format!("sha256:{:x}", Sha256::digest(&blob)), blob.len());
+            let started = send(Method::POST, format!("{base}/blobs/uploads/"), binary, Vec::new()).await;
+            send(Method::PUT, format!("{}&digest={digest}", started.headers()["location"].to_str().unwrap()), binary, blob).await;
+            serde_json::json!({ "mediaType": media_type, "digest": digest, "size": size })
+        };
+        let mut descriptors = Vec::new();
+        for layer in layers {
+            descriptors.push(upload("application/vnd.oci.image.layer.v1.tar+gzip", gzip(layer)).await);
+        }
+        let config = upload("application/vnd.oci.image.config.v1+json", config(layers).to_string().into_bytes()).await;
+        let media_type = "application/vnd.oci.image.manifest.v1+json";
+        let manifest = serde_json::json!({ "schemaVersion": 2, "mediaType": media_type, "config": config, "layers": descriptors });
+        send(Method::PUT, format!("{base}/manifests/1"), media_type, manifest.to_string().into_bytes()).await;
     }
 
     fn image(&self) -> ImageRef {
@@ -85,7 +101,7 @@ fn spawn(config: &Path) -> Child {
 async fn what_another_client_pushed_is_pulled() {
     let registry = Registry::start(None).await;
     let layers = [layer("base"), Tar::new().folder("etc/").file("etc/motd", vec![b'x'; 3 << 20]).done()];
-    registry.push(&layers, &RegistryAuth::Anonymous).await;
+    registry.push(&layers, None).await;
     let (_dir, store) = registry.store();
     let (image, _) = store.ensure(&registry.image().to_string()).await.unwrap();
     assert_eq!(image.id, Digest::of(config(&layers).to_string().as_bytes()).to_string());
@@ -98,12 +114,12 @@ async fn what_another_client_pushed_is_pulled() {
 #[tokio::test]
 async fn a_tag_is_looked_up_and_pinned_content_is_found_and_pulled_by_its_digest() {
     let registry = Registry::start(None).await;
-    registry.push(&[layer("one")], &RegistryAuth::Anonymous).await;
+    registry.push(&[layer("one")], None).await;
     let (_dir, store) = registry.store();
     let tag = registry.image();
     let (old, _) = store.ensure(&tag.to_string()).await.unwrap();
     assert_eq!(store.look_up(&tag).await.unwrap(), old.digest);
-    registry.push(&[layer("two")], &RegistryAuth::Anonymous).await;
+    registry.push(&[layer("two")], None).await;
     let digest = store.look_up(&tag).await.unwrap();
     assert_ne!(digest, old.digest);
     let pinned = ImageRef { digest: Some(digest.clone()), ..tag.clone() };
@@ -123,7 +139,7 @@ async fn a_tag_is_looked_up_and_pinned_content_is_found_and_pulled_by_its_digest
 async fn a_registry_with_users_wants_the_right_password() {
     // ann, secret
     let registry = Registry::start(Some("ann:$2y$04$HHd08Pgs3q/N92VMv8HTnOSXq3w6jP5m.opTMEwnAQA/c.D5KddMy\n")).await;
-    registry.push(&[layer("x")], &RegistryAuth::Basic("ann".to_owned(), "secret".to_owned())).await;
+    registry.push(&[layer("x")], Some(("ann", "secret"))).await;
     let (_dir, store) = registry.store();
     for wrong in [None, Some(("ann".to_owned(), "wrong".to_owned()))] {
         let error = store.pull(&registry.image(), wrong, |_| {}).await.unwrap_err();

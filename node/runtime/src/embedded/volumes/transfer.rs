@@ -14,7 +14,8 @@ use super::super::streams::Streams;
 use super::{COMES, GONE, Shared, delete, failed, named, user};
 use crate::record::private_dir;
 use crate::usage::now_ns;
-use crate::{Execution, RuntimeError, archive};
+use crate::{Execution, RuntimeError};
+use cluster_archive as archive;
 
 /// Bytes that are written at once.
 const CHUNK: usize = 256 << 10;

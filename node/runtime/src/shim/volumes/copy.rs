@@ -8,7 +8,7 @@ use std::path::Path;
 
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, chmod, mknodat, utimensat};
 
-use crate::archive::attributes;
+use cluster_archive::attributes;
 
 /// What is in a folder, and what the folder itself is.
 pub(crate) fn contents(from: &Path, to: &Path) -> io::Result<()> {

@@ -1,0 +1,87 @@
+//! `bench agents`: tasks durably placed, dispatched, run by fake agents over the real protocol, and acknowledged (docs/performance.md P5).
+
+use std::time::Duration;
+
+use clap::Args;
+use cluster_api::pb;
+use cluster_client::{Client, Failure, Target, answer, request_id};
+use cluster_types::{ContainerSpec, Placement, ServiceMode, ServiceSpec, TaskSpec};
+use serde_json::json;
+
+use crate::failed;
+use crate::fleet::Fleet;
+use crate::meter::{Meter, line};
+
+/// Flags of `bench agents`.
+#[derive(Debug, Args)]
+pub struct Agents {
+    /// Fake nodes that join
+    #[arg(long, default_value_t = 1_000)]
+    nodes: usize,
+    /// Tasks of the service that they run
+    #[arg(long, default_value_t = 10_000)]
+    tasks: u64,
+    /// Longest time for all tasks
+    #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "2m")]
+    patience: Duration,
+}
+
+impl Agents {
+    /// Measures from the request to the last acknowledgement.
+    pub(crate) async fn run(self, target: &Target) -> Result<(), Failure> {
+        let client = Client::open(target, crate::status).await?;
+        let label = request_id()[..8].to_owned();
+        let joining = Meter::start();
+        let fleet = Fleet::join(&client, self.nodes, &label).await?;
+        let joined = joining.read();
+        crate::status(&format!("{} fake nodes are ready after {:.1} s", self.nodes, joined.seconds));
+        let meter = Meter::start();
+        let measured = run_tasks(&client, &fleet, &label, Wanted { tasks: self.tasks, patience: self.patience }, async || Ok(())).await;
+        let reading = meter.read();
+        fleet.leave().await?;
+        measured?;
+        #[expect(clippy::cast_precision_loss, reason = "a figure for people")]
+        let rate = self.tasks as f64 / reading.seconds;
+        let figures = json!({
+            "nodes": self.nodes, "tasks": self.tasks, "seconds": reading.seconds, "tasks_per_second": rate.round(),
+            "fleet_cpu_seconds": reading.cpu_seconds, "join_seconds": joined.seconds,
+        });
+        line("agents", figures)
+    }
+}
+
+/// How much a fleet is to run, and within which time.
+pub(crate) struct Wanted {
+    pub(crate) tasks: u64,
+    pub(crate) patience: Duration,
+}
+
+/// Runs a service on the nodes of a fleet until all its tasks are acknowledged and something else was done with them.
+pub(crate) async fn run_tasks(
+    client: &Client,
+    fleet: &Fleet,
+    label: &str,
+    wanted: Wanted,
+    then: impl AsyncFnOnce() -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let constraint = format!("node.labels.bench=={label}");
+    let spec = ServiceSpec {
+        name: format!("bench-{label}"),
+        task: TaskSpec {
+            container: ContainerSpec { image: "bench".to_owned(), ..ContainerSpec::default() },
+            placement: Placement { constraints: vec![constraint.parse().map_err(failed)?], ..Placement::default() },
+            ..TaskSpec::default()
+        },
+        mode: ServiceMode::Replicated { replicas: wanted.tasks },
+        ..ServiceSpec::default()
+    };
+    let request = pb::CreateServiceRequest { spec: Some((&spec).into()), request_id: request_id(), ..Default::default() };
+    answer(client.control().create_service(request)).await?;
+    let done = match fleet.agents.acknowledged_tasks(wanted.tasks, wanted.patience).await {
+        Ok(_) => then().await,
+        Err(late) => Err(failed(late)),
+    };
+    let request = pb::RemoveServiceRequest { reference: spec.name, request_id: request_id() };
+    answer(client.control().remove_service(request)).await?;
+    done
+}

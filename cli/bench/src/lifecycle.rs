@@ -1,0 +1,87 @@
+//! `bench lifecycle`: one replica at a time on this host: from the request to `Running` in the cluster's log (docs/performance.md P4), and
+//! from a killed container process to its replacement there (P12). It looks at once whenever the cluster says that something changed.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use cluster_api::pb;
+use cluster_client::{Client, Failure, Target, answer, request_id};
+use cluster_types::{TaskId, TaskState};
+use futures::StreamExt;
+use serde_json::json;
+
+use crate::meter::{line, spread};
+use crate::{failed, kill, trial};
+
+/// Flags of `bench lifecycle`.
+#[derive(Debug, Args)]
+pub struct Lifecycle {
+    /// Image that this host has, whose process runs on
+    #[arg(long, value_name = "IMAGE")]
+    image: String,
+    /// Services that are created, one after the other
+    #[arg(long, default_value_t = 20)]
+    rounds: u32,
+    /// Longest time for each step
+    #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "30s")]
+    patience: Duration,
+}
+
+/// A replica that runs.
+struct Running {
+    task: TaskId,
+    pid: u32,
+}
+
+impl Lifecycle {
+    /// Measures.
+    pub(crate) async fn run(self, target: &Target) -> Result<(), Failure> {
+        let client = Client::open(target, crate::status).await?;
+        let (mut created, mut replaced) = (Vec::new(), Vec::new());
+        for _ in 0..self.rounds {
+            let name = format!("bench-{}", request_id());
+            let measured = self.round(&client, &name).await;
+            trial::remove(&client, name, self.patience).await?;
+            let (create, replace) = measured?;
+            created.push(create);
+            replaced.push(replace);
+        }
+        line(
+            "lifecycle",
+            json!({ "rounds": self.rounds, "create_to_running": spread(&mut created), "killed_to_replaced": spread(&mut replaced) }),
+        )
+    }
+
+    async fn round(&self, client: &Client, name: &str) -> Result<(Duration, Duration), Failure> {
+        let begun = Instant::now();
+        trial::create(client, name, &self.image, 1).await?;
+        let first = self.until_running(client, name, None).await?;
+        let create = begun.elapsed();
+        let begun = Instant::now();
+        kill(first.pid)?;
+        self.until_running(client, name, Some(first.task)).await?;
+        Ok((create, begun.elapsed()))
+    }
+
+    /// The replica that runs, when it is another one than `before`.
+    async fn until_running(&self, client: &Client, name: &str, before: Option<TaskId>) -> Result<Running, Failure> {
+        let waiting = async {
+            let mut changes = answer(client.control().watch(pb::WatchRequest { service: name.to_owned() })).await?;
+            while let Some(change) = changes.next().await {
+                change.map_err(failed)?;
+                if let Some(running) = running(client, name, before).await? {
+                    return Ok(running);
+                }
+            }
+            Err(failed("another manager leads now"))
+        };
+        let late = |_| Err(failed(format!("{name} does not run after {:?}", self.patience)));
+        tokio::time::timeout(self.patience, waiting).await.unwrap_or_else(late)
+    }
+}
+
+async fn running(client: &Client, name: &str, before: Option<TaskId>) -> Result<Option<Running>, Failure> {
+    let tasks = client.tasks(pb::ListTasksRequest { service: name.to_owned(), ..Default::default() }).await?;
+    let runs = tasks.into_iter().find(|view| view.task.status.state == TaskState::Running && Some(view.task.id) != before);
+    Ok(runs.and_then(|view| Some(Running { task: view.task.id, pid: view.task.status.container.as_ref()?.pid? })))
+}

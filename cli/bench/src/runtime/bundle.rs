@@ -1,0 +1,23 @@
+//! The same container as a bundle for another runtime.
+
+use std::path::{Path, PathBuf};
+
+use super::{StartBench, embedded};
+
+/// A directory with `config.json` and the pieces of an overlay.
+pub(super) struct Bundle {
+    pub(super) dir: PathBuf,
+    /// Options of the overlay that is to be mounted on `rootfs`.
+    pub(super) overlay: String,
+}
+
+impl Bundle {
+    /// Makes the bundle of one worker.
+    pub(super) async fn make(bench: &StartBench, dir: &Path, worker: u32) -> Result<Self, String> {
+        let (config, dir) = (embedded::config(bench, worker), dir.join(worker.to_string()));
+        let layers = bench.runtime.write_bundle(&config, &format!("other-{worker}"), &dir).await.map_err(|error| error.to_string())?;
+        let lower: Vec<String> = layers.iter().rev().map(|layer| layer.display().to_string()).collect();
+        let overlay = format!("lowerdir={},upperdir={d}/upper,workdir={d}/work,volatile", lower.join(":"), d = dir.display());
+        Ok(Self { dir, overlay })
+    }
+}

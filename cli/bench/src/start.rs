@@ -1,0 +1,110 @@
+//! `bench start`: containers a second and CPU time for each (docs/performance.md P3): the embedded runtime, runc and crun in turn, on the same
+//! bundle. Each container runs `busybox true`, and counts when it has ended and is removed.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::runtime::{StartBench, StartFigures, start};
+use clap::Args;
+use cluster_client::Failure;
+use cluster_runtime::spec::ImageSettings;
+use cluster_runtime::{EmbeddedConfig, EmbeddedRuntime, ImageHold, ImageSource, LocalImage, LogLimits, RuntimeError, ShimCommand};
+use serde_json::{Value, json};
+
+use crate::failed;
+use crate::meter::line;
+
+/// Flags of `bench start`.
+#[derive(Debug, Args)]
+pub struct Start {
+    /// Containers of each runtime in a round
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
+    containers: u32,
+    /// Containers that are started at the same time
+    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
+    parallel: u32,
+    /// How often each runtime has its turn; the figures are medians
+    #[arg(long, default_value_t = 5)]
+    rounds: u32,
+    /// A static busybox
+    #[arg(long, default_value = "/bin/busybox", value_name = "FILE")]
+    busybox: PathBuf,
+    /// Directory for the containers; removed at the end
+    #[arg(long, default_value = "/var/tmp/cluster-bench", value_name = "DIR")]
+    dir: PathBuf,
+}
+
+impl Start {
+    /// Measures all runtimes one after the other.
+    pub(crate) async fn run(self) -> Result<(), Failure> {
+        std::fs::create_dir(&self.dir).map_err(|error| failed(format!("{}: {error}", self.dir.display())))?;
+        let measured = self.measure().await;
+        std::fs::remove_dir_all(&self.dir).map_err(|error| failed(format!("{}: {error}", self.dir.display())))?;
+        line("start", measured?)
+    }
+
+    async fn measure(&self) -> Result<Value, Failure> {
+        let root = self.dir.join("rootfs");
+        std::fs::create_dir_all(root.join("bin"))?;
+        std::fs::copy(&self.busybox, root.join("bin/busybox")).map_err(|error| failed(format!("{}: {error}", self.busybox.display())))?;
+        let (runtime, command) = (self.runtime(&root).await?, ["/bin/busybox", "true"].map(str::to_owned).to_vec());
+        let bench = StartBench { runtime, image: "bench".to_owned(), command, containers: self.containers, parallel: self.parallel };
+        let mut turns: BTreeMap<String, Vec<StartFigures>> = BTreeMap::new();
+        for _ in 0..self.rounds {
+            start(&bench).await.map_err(failed)?.into_iter().for_each(|turn| turns.entry(turn.runtime.clone()).or_default().push(turn));
+        }
+        let mut figures = json!({ "containers": self.containers, "parallel": self.parallel, "rounds": self.rounds });
+        turns.into_iter().for_each(|(runtime, turns)| figures[runtime] = medians(&turns));
+        Ok(figures)
+    }
+
+    async fn runtime(&self, root: &Path) -> Result<EmbeddedRuntime, Failure> {
+        let config = EmbeddedConfig {
+            data_dir: self.dir.join("runtime"),
+            volumes_dir: self.dir.join("volumes"),
+            tag: "bench".to_owned(),
+            images: Arc::new(OneImage(root.to_owned())),
+            network: None,
+            shim: ShimCommand::default(),
+            log: LogLimits::default(),
+            docker: None,
+        };
+        EmbeddedRuntime::open(config).await.map_err(failed)
+    }
+}
+
+/// The figures of one runtime, or why it has none.
+fn medians(turns: &[StartFigures]) -> Value {
+    if let Some(error) = turns.iter().find_map(|turn| turn.error.as_ref()) {
+        return json!({ "error": error });
+    }
+    let median = |figure: fn(&StartFigures) -> f64| {
+        let mut all: Vec<f64> = turns.iter().map(figure).collect();
+        all.sort_by(f64::total_cmp);
+        all.get(all.len() / 2).copied()
+    };
+    json!({ "containers_per_second": median(|turn| turn.per_second.round()), "cpu_ms_each": median(|turn| turn.cpu_ms) })
+}
+
+/// The root file system as an image.
+struct OneImage(PathBuf);
+
+#[tonic::async_trait]
+impl ImageSource for OneImage {
+    async fn ensure(&self, _: &str) -> Result<(LocalImage, ImageHold), RuntimeError> {
+        Ok((
+            LocalImage {
+                id: "bench".to_owned(),
+                settings: ImageSettings::default(),
+                layers: vec![self.0.clone()],
+                trees: Default::default(),
+            },
+            Box::new(()),
+        ))
+    }
+
+    fn hold(&self, _: &str) -> Option<ImageHold> {
+        Some(Box::new(()))
+    }
+}

@@ -1,0 +1,66 @@
+//! `bench top`: how long a look at what all tasks of a cluster use takes.
+
+use std::time::Duration;
+
+use clap::Args;
+use cluster_api::pb;
+use cluster_client::{Client, Failure, Look, Target, request_id};
+use serde_json::json;
+
+use crate::agents::{Wanted, run_tasks};
+use crate::fleet::Fleet;
+use crate::meter::{Meter, line};
+
+/// Flags of `bench top`.
+#[derive(Debug, Args)]
+pub struct Top {
+    /// Fake nodes that join
+    #[arg(long, default_value_t = 100)]
+    nodes: usize,
+    /// Tasks that run on them
+    #[arg(long, default_value_t = 1_000)]
+    tasks: u64,
+    /// Looks; the one in the middle counts
+    #[arg(long, default_value_t = 21, value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
+    /// Longest time until all tasks run
+    #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "2m")]
+    patience: Duration,
+}
+
+impl Top {
+    /// Measures a whole `cluster top tasks`, both readings and the moment between them included.
+    pub(crate) async fn run(self, target: &Target) -> Result<(), Failure> {
+        let client = Client::open(target, crate::status).await?;
+        let label = request_id()[..8].to_owned();
+        let fleet = Fleet::join(&client, self.nodes, &label).await?;
+        let (mut times, mut seen) = (Vec::new(), self.tasks);
+        let wanted = Wanted { tasks: self.tasks, patience: self.patience };
+        let measured = run_tasks(&client, &fleet, &label, wanted, async || {
+            for _ in 0..self.rounds {
+                let (seconds, tasks) = look(&client).await?;
+                times.push(seconds);
+                seen = seen.min(tasks);
+            }
+            Ok(())
+        });
+        let measured = measured.await;
+        fleet.leave().await?;
+        measured?;
+        times.sort_by(f64::total_cmp);
+        let milliseconds = |place: usize| times.get(place).map(|seconds| (seconds * 1e4).round() / 10.0);
+        let figures = json!({
+            "nodes": self.nodes, "tasks": self.tasks, "rounds": self.rounds,
+            "fewest_seen": seen, "median_ms": milliseconds(times.len() / 2), "longest_ms": milliseconds(times.len() - 1),
+        });
+        line("top", figures)
+    }
+}
+
+/// How long it takes, and how many tasks it shows: a busy machine loses fake nodes.
+async fn look(client: &Client) -> Result<(f64, u64), Failure> {
+    let meter = Meter::start();
+    let picture = Look::begin(client, pb::UsageRequest::default()).await?.next().await?;
+    let seconds = meter.read().seconds;
+    Ok((seconds, picture.tasks.iter().filter(|task| task.load.cpus.is_some()).count() as u64))
+}

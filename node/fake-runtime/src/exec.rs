@@ -1,0 +1,50 @@
+//! What runs in fake containers: `cat` gives back its input, `exit N` ends with a code, `sleep` never ends, all else prints its own words.
+
+use futures::FutureExt as _;
+use tokio::io::{AsyncWriteExt as _, duplex, empty, sink};
+
+use cluster_runtime::{Exec, Execution, RuntimeError};
+
+/// Bytes that may be on their way.
+const BUFFER: usize = 64 << 10;
+
+pub(crate) fn execute(exec: &Exec) -> Execution {
+    let words: Vec<&str> = exec.command.iter().map(String::as_str).collect();
+    let (mut stdout, output) = duplex(BUFFER);
+    let mut execution = Execution {
+        input: Box::new(sink()),
+        output: Box::new(output),
+        errors: Box::new(empty()),
+        control: Box::new(|_| {}),
+        ended: std::future::ready(Ok(0)).boxed(),
+    };
+    match words.as_slice() {
+        ["cat"] => {
+            let (input, mut stdin) = duplex(BUFFER);
+            execution.input = Box::new(input);
+            execution.ended = async move {
+                let copied = tokio::io::copy(&mut stdin, &mut stdout).await;
+                copied.map(|_| 0).map_err(|error| RuntimeError::Failed(error.to_string()))
+            }
+            .boxed();
+        }
+        ["exit", code] => execution.ended = std::future::ready(Ok(code.parse().unwrap_or(2))).boxed(),
+        ["sleep", ..] => {
+            let (input, stdin) = duplex(BUFFER);
+            execution.input = Box::new(input);
+            execution.ended = async move {
+                // Its streams stay open, and it reads nothing.
+                let _streams = (stdout, stdin);
+                std::future::pending().await
+            }
+            .boxed();
+        }
+        words => {
+            let line = format!("{}\n", words.join(" "));
+            execution.ended =
+                async move { stdout.write_all(line.as_bytes()).await.map(|()| 0).map_err(|error| RuntimeError::Failed(error.to_string())) }
+                    .boxed();
+        }
+    }
+    execution
+}

@@ -1,0 +1,169 @@
+//! Whether a service reaches into the hosts that run it: then whoever may change or enter it may do everything there, and through a manager's
+//! host in the whole cluster. Asked where the caller may do less than the operator.
+
+use crate::{ContainerSpec, Isolation, MountKind, NetworkMode, ServiceSpec, TaskSpec, VolumeOptions};
+
+/// The container label that sets its access to a mounted Docker socket: `none`, `read` or `full`.
+/// Without the label, a task has `read` and a standalone container has `full`.
+pub const DOCKER_ACCESS_LABEL: &str = "cluster.docker-access";
+
+/// Docker's default capabilities: with these a process gets no further than its container.
+const HARMLESS: [&str; 14] = [
+    "AUDIT_WRITE",
+    "CHOWN",
+    "DAC_OVERRIDE",
+    "FOWNER",
+    "FSETID",
+    "KILL",
+    "MKNOD",
+    "NET_BIND_SERVICE",
+    "NET_RAW",
+    "SETFCAP",
+    "SETGID",
+    "SETPCAP",
+    "SETUID",
+    "SYS_CHROOT",
+];
+
+/// What reaches into the hosts, for people; empty when nothing does. All fields are named, so that a new one does not compile until somebody
+/// has thought about what it opens.
+#[must_use]
+pub fn reaches(spec: &ServiceSpec) -> Vec<String> {
+    let TaskSpec {
+        container,
+        network,
+        reservation: _,
+        limits: _,
+        restart: _,
+        placement: _,
+        networks: _,
+        force_update: _,
+        generic: _,
+        on_node_lost: _,
+    } = &spec.task;
+    let network = (*network == NetworkMode::Host).then(|| "the network of its host".to_owned());
+    network.into_iter().chain(container_reaches(container)).collect()
+}
+
+fn container_reaches(spec: &ContainerSpec) -> Vec<String> {
+    let ContainerSpec {
+        mounts,
+        cap_add,
+        isolation,
+        logging,
+        labels,
+        image: _,
+        command: _,
+        args: _,
+        env: _,
+        dir: _,
+        user: _,
+        groups: _,
+        hostname: _,
+        hosts: _,
+        dns: _,
+        init: _,
+        read_only: _,
+        no_new_privileges: _,
+        cap_drop: _,
+        ulimits: _,
+        // Only those of the container's own namespaces are accepted at all.
+        sysctls: _,
+        stop_signal: _,
+        stop_grace: _,
+        health: _,
+        readiness: _,
+        tty: _,
+        interactive: _,
+        values: _,
+        dns_search: _,
+        dns_options: _,
+        domain: _,
+    } = spec;
+    let binds = mounts.iter().filter_map(|mount| match &mount.kind {
+        MountKind::Bind { source } => Some(format!("the bind mount of {source}")),
+        MountKind::Volume(volume) => volume_reach(&volume.name, &volume.options),
+        MountKind::Tmpfs { .. } => None,
+    });
+    let plain = |name: &String| name.to_ascii_uppercase().trim_start_matches("CAP_").to_owned();
+    let capabilities = cap_add.iter().map(plain).filter(|name| !HARMLESS.contains(&name.as_str()));
+    // Its host sends the output, from an address that other hosts trust and to wherever the spec says.
+    let receiver = logging.driver.sends().then(|| format!("the log driver {}, for which its host speaks", logging.driver.word()));
+    // Also without the mount: the label would lie in wait for an operator who adds that, and means `read`.
+    let docker = labels.get(DOCKER_ACCESS_LABEL).filter(|access| !["none", "read"].contains(&access.as_str()));
+    isolation_reaches(isolation)
+        .into_iter()
+        .chain(docker.map(|_| "full access to docker's socket".to_owned()))
+        .chain(binds)
+        .chain(capabilities.map(|name| format!("the capability {name}")))
+        .chain(receiver)
+        .collect()
+}
+
+fn isolation_reaches(isolation: &Isolation) -> Vec<String> {
+    let Isolation { privileged, devices, device_rules, shares, without } = isolation;
+    let privileged = privileged.then(|| "all devices and privileges of its host".to_owned());
+    let devices = devices.iter().map(|device| format!("the device {}", device.source));
+    let rules = device_rules.iter().map(|rule| format!("the devices {rule}"));
+    let shares = shares.iter().map(|shared| shared.words().to_owned());
+    let without = without.iter().map(|guard| guard.words().to_owned());
+    privileged.into_iter().chain(devices).chain(rules).chain(shares).chain(without).collect()
+}
+
+/// The same of a volume: what is mounted for it comes from the host, or is fetched by it from where containers may not be heard.
+#[must_use]
+pub fn volume_reach(name: &str, options: &VolumeOptions) -> Option<String> {
+    let device = options.get("device").filter(|_| options.get("type").is_none_or(|kind| kind != "tmpfs"))?;
+    Some(format!("volume {name}, which is {device}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Guard, Mount, Shared, VolumeMount};
+
+    use super::*;
+
+    fn service(container: ContainerSpec, network: NetworkMode) -> ServiceSpec {
+        ServiceSpec { task: TaskSpec { container, network, ..TaskSpec::default() }, ..ServiceSpec::default() }
+    }
+
+    #[test]
+    fn what_leads_out_of_a_container_is_named() {
+        let mount = |kind| Mount { kind, target: "/x".into(), read_only: true };
+        let mounts = |kind| ContainerSpec { mounts: vec![mount(kind)], ..ContainerSpec::default() };
+        let volume = |kind: &str| {
+            let options = [("type", kind), ("device", "/etc")].map(|(key, value)| (key.to_owned(), value.to_owned()));
+            let options = if kind.is_empty() { VolumeOptions::new() } else { options.into() };
+            MountKind::Volume(VolumeMount { name: "data".into(), options, ..VolumeMount::default() })
+        };
+        let adds = |name: &str| ContainerSpec { cap_add: vec![name.to_owned()], ..ContainerSpec::default() };
+        let docker =
+            |access: &str| ContainerSpec { labels: [(DOCKER_ACCESS_LABEL.into(), access.into())].into(), ..ContainerSpec::default() };
+        let open = |change: fn(&mut Isolation)| {
+            let mut spec = ContainerSpec::default();
+            change(&mut spec.isolation);
+            spec
+        };
+        for (spec, reaches) in [
+            (service(ContainerSpec::default(), NetworkMode::Default), None),
+            (service(mounts(MountKind::Tmpfs { size: None, mode: None }), NetworkMode::None), None),
+            (service(mounts(MountKind::Bind { source: "/etc".into() }), NetworkMode::Default), Some("the bind mount of /etc")),
+            (service(mounts(volume("")), NetworkMode::Default), None),
+            (service(mounts(volume("tmpfs")), NetworkMode::Default), None),
+            (service(mounts(volume("none")), NetworkMode::Default), Some("volume data, which is /etc")),
+            (service(mounts(volume("nfs")), NetworkMode::Default), Some("volume data, which is /etc")),
+            (service(ContainerSpec::default(), NetworkMode::Host), Some("the network of its host")),
+            (service(adds("NET_BIND_SERVICE"), NetworkMode::Default), None),
+            (service(adds("cap_sys_admin"), NetworkMode::Default), Some("the capability SYS_ADMIN")),
+            (service(docker("read"), NetworkMode::Default), None),
+            (service(docker("full"), NetworkMode::Default), Some("full access to docker's socket")),
+            (service(adds("ALL"), NetworkMode::Default), Some("the capability ALL")),
+            (service(open(|open| open.privileged = true), NetworkMode::Default), Some("all devices and privileges of its host")),
+            (service(open(|open| open.shares = [Shared::Pid].into()), NetworkMode::None), Some("the processes of its host")),
+            (service(open(|open| open.without = [Guard::Seccomp].into()), NetworkMode::None), Some("any system call")),
+            (service(open(|open| open.device_rules = vec!["c 1:1 r".into()]), NetworkMode::None), Some("the devices c 1:1 r")),
+        ] {
+            assert_eq!(super::reaches(&spec).first().map(String::as_str), reaches);
+        }
+    }
+}
