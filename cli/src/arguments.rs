@@ -6,12 +6,12 @@ use clap::{Parser, Subcommand};
 use cluster_client::{Failure, Host};
 
 use crate::commands::{
-    attach, backup, bench, certificate, commit, completions, config, context, cp, daemon, doctor, events, exec, image, init, join,
-    join_token, leave, login, logout, logs, network, node, port_forward, rebalance, recover, registry, rollout, route, secret, service,
-    stack, stats, status, system, token, top, uninstall, unlock, unlock_key, update, upgrade, volume, why,
+    attach, backup, certificate, commit, completions, config, context, cp, daemon, doctor, events, exec, image, init, join, join_token,
+    leave, login, logout, logs, network, node, port_forward, rebalance, recover, registry, rollout, route, secret, service, stack, stats,
+    status, system, token, top, uninstall, unlock, unlock_key, update, upgrade, volume, why,
 };
-use crate::setup::Successor;
 use crate::target::{Said, environment};
+use cluster_install::Successor;
 
 /// Deploy, scale and manage containers on a cluster of Linux hosts
 #[derive(Debug, Parser)]
@@ -199,8 +199,8 @@ pub(crate) enum Command {
     #[command(hide = true)]
     Setup,
     /// Run benchmarks; each prints one line of JSON
-    #[command(subcommand)]
-    Bench(bench::Bench),
+    #[command(subcommand, hide = true)]
+    Bench(cluster_bench::Bench),
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 
 pub(crate) mod attach;
 pub(crate) mod backup;
-pub(crate) mod bench;
 pub(crate) mod certificate;
 pub(crate) mod commit;
 pub(crate) mod completions;
@@ -34,6 +33,7 @@ pub(crate) mod rollout;
 pub(crate) mod route;
 pub(crate) mod secret;
 pub(crate) mod service;
+pub(crate) mod setup;
 pub(crate) mod stack;
 pub(crate) mod stats;
 pub(crate) mod status;

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use cluster_client::Failure;
-use cluster_daemon::DaemonError;
-use cluster_daemon::config::{LogFormat, RuntimeKind, Settings};
+use cluster_host::DaemonError;
+use cluster_host::config::{LogFormat, RuntimeKind, Settings};
 
 /// Arguments of `cluster daemon`. Flags override the configuration file, which overrides the
 /// defaults.
@@ -29,7 +29,7 @@ pub(crate) struct Daemon {
     #[arg(long, value_name = "HOST[:PORT]", env = "CLUSTER_ADVERTISE_ADDR")]
     advertise_addr: Option<String>,
     /// Container runtime
-    #[arg(long, value_enum, env = "CLUSTER_RUNTIME")]
+    #[arg(long, value_enum, env = "CLUSTER_RUNTIME", hide = true)]
     runtime: Option<Runtime>,
     /// Serve /metrics (Prometheus) and /healthz on this address, without authentication [default:
     /// disabled]
@@ -64,6 +64,7 @@ enum Runtime {
     /// Run containers with the built-in runtime
     Embedded,
     /// Simulate containers in memory, for testing
+    #[value(hide = true)]
     Fake,
 }
 
@@ -119,6 +120,6 @@ fn whole(path: PathBuf) -> PathBuf {
     std::path::absolute(&path).unwrap_or(path)
 }
 
-fn wrong(error: cluster_daemon::config::ConfigError) -> Failure {
+fn wrong(error: cluster_host::config::ConfigError) -> Failure {
     Failure::new("E0203", error.to_string().trim_end()).note("The daemon was not started.")
 }

@@ -9,8 +9,8 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout};
 use tokio::task::JoinHandle;
 
-use super::{Ask, FRESH, Line, PROGRAM, Standing, Told, Via};
 use crate::upgrade::Builds;
+use cluster_client::setup::{Ask, FRESH, Line, PROGRAM, Standing, Told, Via};
 
 /// The prefix of the bootstrap script's first line. Earlier output, such as a login banner, is
 /// ignored.

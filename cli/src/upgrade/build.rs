@@ -4,8 +4,8 @@
 use std::io::Read;
 use std::path::Path;
 
-use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
+use cluster_client::setup::hex;
 use cluster_client::{Exit, Failure};
 use flate2::read::GzDecoder;
 
@@ -41,11 +41,6 @@ impl Build {
             .map_or("an unsupported architecture", |(_, name)| name);
         Ok(Self { digest: hex(&program), processor: processor.to_owned(), program: program.into() })
     }
-}
-
-/// Returns the SHA-256 of `bytes` in hexadecimal.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Returns the error for an unreadable file, with a hint if its name looks like a version number.

@@ -12,7 +12,7 @@ use cluster_types::{NodeState, TaskId, TaskState};
 use super::Build;
 use crate::print;
 use crate::render::age::took;
-use crate::setup::{Running, SLOW_START};
+use cluster_client::setup::{Running, SLOW_START};
 
 /// How long a host may take to become ready again. The host's upgrade supervisor rolls back before
 /// this expires.

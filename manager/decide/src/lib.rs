@@ -31,7 +31,6 @@ mod orchestrate;
 mod pass;
 pub mod preview;
 pub mod progress;
-pub mod reach;
 pub mod reap;
 pub mod rebalance;
 mod restart;
@@ -47,6 +46,7 @@ mod stopping;
 mod template;
 pub mod validate;
 pub mod values;
+pub mod volume_access;
 pub mod volume_move;
 
 #[cfg(test)]

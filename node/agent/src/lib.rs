@@ -16,7 +16,6 @@
 pub mod agent;
 mod ahead;
 mod applier;
-pub mod bench;
 pub mod clock;
 pub mod data_path;
 pub mod dial;
@@ -31,7 +30,6 @@ mod usage;
 mod worker;
 
 pub use agent::{Agent, AgentConfig, AgentStatus, Presence};
-pub use bench::FakeFleet;
 pub use clock::{Clock, SystemClock};
 pub use data_path::{DataPath, NoDataPath};
 pub use dial::{Dial, DialError};

@@ -80,12 +80,12 @@ pub enum NetworkError {
 
 impl NetworkError {
     /// Returns a function that wraps a kernel error with the operation that failed.
-    pub(crate) fn kernel<E: std::fmt::Display>(step: &'static str) -> impl FnOnce(E) -> Self {
+    pub fn kernel<E: std::fmt::Display>(step: &'static str) -> impl FnOnce(E) -> Self {
         move |reason| Self::Kernel { step, reason: reason.to_string() }
     }
 
     /// Returns a function that wraps an I/O error with the operation that failed.
-    pub(crate) fn file(step: &'static str) -> impl FnOnce(std::io::Error) -> Self {
+    pub fn file(step: &'static str) -> impl FnOnce(std::io::Error) -> Self {
         move |source| Self::File { step, source }
     }
 }

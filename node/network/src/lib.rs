@@ -11,7 +11,6 @@
 //! to managers: the runtime attaches containers and the agent applies views.
 
 pub mod attachment;
-pub mod bench;
 mod conntrack;
 mod distribution;
 mod echo;
@@ -26,6 +25,7 @@ mod ingress;
 mod link;
 pub mod names;
 pub mod namespace;
+pub mod neighbor;
 mod netfilter;
 mod news;
 mod nft;

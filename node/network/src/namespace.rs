@@ -12,7 +12,7 @@ use nix::sched::{CloneFlags, setns, unshare};
 use crate::{NetworkError, sysctl};
 
 /// A closure that runs on a thread inside a namespace.
-pub(crate) trait Work<T>: FnOnce() -> Result<T, NetworkError> + Send + 'static {}
+pub trait Work<T>: FnOnce() -> Result<T, NetworkError> + Send + 'static {}
 
 impl<T, F: FnOnce() -> Result<T, NetworkError> + Send + 'static> Work<T> for F {}
 
@@ -37,7 +37,7 @@ pub(crate) async fn nameless<T: Send + 'static>(work: impl Work<T>) -> Result<T,
 ///
 /// # Errors
 /// Fails if `path` is not a namespace, if it cannot be entered, or if `work` fails.
-pub(crate) async fn visit<T: Send + 'static>(path: PathBuf, work: impl Work<T>) -> Result<T, NetworkError> {
+pub async fn visit<T: Send + 'static>(path: PathBuf, work: impl Work<T>) -> Result<T, NetworkError> {
     on_a_thread(move || {
         enter(&File::open(&path).map_err(NetworkError::file("opening a network namespace"))?)?;
         work()
@@ -47,7 +47,7 @@ pub(crate) async fn visit<T: Send + 'static>(path: PathBuf, work: impl Work<T>) 
 
 /// Moves the calling thread into a namespace. It may be called only from a [`NamespaceWork`]
 /// closure.
-pub(crate) fn enter(namespace: &File) -> Result<(), NetworkError> {
+pub fn enter(namespace: &File) -> Result<(), NetworkError> {
     setns(namespace.as_fd(), CloneFlags::CLONE_NEWNET).map_err(NetworkError::kernel("entering a network namespace"))
 }
 

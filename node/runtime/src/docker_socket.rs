@@ -12,13 +12,10 @@ use std::path::{Path, PathBuf};
 
 use cluster_types::{ContainerSpec, Mount, MountKind};
 
+use cluster_types::DOCKER_ACCESS_LABEL;
+
 use crate::RuntimeError;
 use crate::record::private_dir;
-
-/// The container label that sets the access level of the Docker socket: `none`, `read` or `full`.
-/// The default is `read` for tasks and `full` for standalone containers, whose creator has full
-/// access already.
-pub const DOCKER_ACCESS_LABEL: &str = "cluster.docker-access";
 
 /// The socket's file name.
 const NAME: &str = "docker.sock";

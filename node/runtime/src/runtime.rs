@@ -15,9 +15,9 @@ use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 
 use crate::Standalone;
-use crate::archive::Copy;
 use crate::exec::{Exec, Execution};
 use crate::usage::{Usage, VolumeSize};
+use cluster_archive::Copy;
 
 /// The configuration of a container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -86,7 +86,7 @@ fn container(layout: &Layout, place: &Place, links: &Links, texts: &mut Texts) -
 
 /// Returns a monotonic time anchored to the wall clock at the first call. It never goes back, and
 /// samples from a restarted daemon are later than earlier ones.
-pub(crate) fn now_ns() -> u64 {
+pub fn now_ns() -> u64 {
     static BEGUN: LazyLock<(Instant, Duration)> =
         LazyLock::new(|| (Instant::now(), SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()));
     let (begun, wall) = *BEGUN;

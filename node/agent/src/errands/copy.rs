@@ -1,7 +1,7 @@
 //! Converts requests to copy files into or out of a container as a tar archive.
 
 use cluster_api::pb;
-use cluster_runtime::archive::{Copy, Source};
+use cluster_archive::{Copy, Source};
 
 /// Converts a request to copy files out of a container.
 pub(super) fn out(wanted: pb::CopyOut) -> Copy {

@@ -63,7 +63,7 @@ impl Progress {
 /// Runs a build in the daemon, with `folder` as the context. Dropping the future cancels the build.
 pub(super) async fn run(engine: &Engine, order: pb::BuildOrder, folder: &Path, progress: &Progress) -> Result<pb::Image, Fault> {
     let names = order.names.iter().map(|name| parsed(name)).collect::<Result<Vec<_>, _>>()?;
-    let mark = cluster_runtime::archive::mark(folder).map_err(Fault::failed)?;
+    let mark = cluster_archive::mark(folder).map_err(Fault::failed)?;
     // Any images that had to be pulled again have been pulled already.
     let order = pb::BuildOrder { folder: folder.to_string_lossy().into_owned(), mark, pull: false, ..order };
     let asked = stream::iter([pb::BuildImageRequest { order: Some(order), ..Default::default() }]);

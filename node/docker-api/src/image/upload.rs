@@ -58,8 +58,7 @@ impl Unpacked {
     /// Unpacks a tar, which may be compressed. No entry can escape the directory.
     pub(super) async fn of(engine: &Engine, tar: Pieces) -> Result<Self, Fault> {
         let files = Self::empty(engine)?;
-        read(tar, |tar| cluster_runtime::archive::unpack_into(cluster_image::uncompressed(tar)?, &files.folder, None, ROOM).map(|()| files))
-            .await
+        read(tar, |tar| cluster_archive::unpack_into(cluster_image::uncompressed(tar)?, &files.folder, None, ROOM).map(|()| files)).await
     }
 
     pub(super) fn path(&self) -> &Path {

@@ -28,7 +28,7 @@ const TURN: Duration = Duration::from_millis(200);
 const REST: u32 = 3;
 
 /// The limits for the readers of one socket or port.
-pub struct Room {
+pub(crate) struct Room {
     seats: Arc<Semaphore>,
     readers: Mutex<HashMap<String, Weak<Reader>>>,
 }
@@ -40,7 +40,7 @@ struct Reader {
 }
 
 /// A permit for one connection.
-pub struct Seat {
+pub(crate) struct Seat {
     pub(super) access: Access,
     reader: Option<(Arc<Reader>, [OwnedSemaphorePermit; 2])>,
 }
@@ -54,7 +54,7 @@ impl Default for Room {
 impl Room {
     /// Acquires a permit for a new connection from the client that `who` identifies. Returns `None`
     /// if that client or all readers together are at their limit.
-    pub fn enter(&self, access: Access, who: impl FnOnce() -> String) -> Option<Seat> {
+    pub(crate) fn enter(&self, access: Access, who: impl FnOnce() -> String) -> Option<Seat> {
         if access == Access::Full {
             return Some(Seat { access, reader: None });
         }

@@ -116,7 +116,7 @@ impl HostNetwork {
     }
 
     /// Returns the size of the complete nftables document in bytes.
-    pub(crate) async fn document_bytes(&self) -> usize {
+    pub async fn document_bytes(&self) -> usize {
         self.shared.state.lock().await.rules.rules().document().len()
     }
 

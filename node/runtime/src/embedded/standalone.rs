@@ -10,10 +10,10 @@ use cluster_types::{ContainerPhase, Limits, Observed, TaskId};
 
 use super::streams::Streams;
 use super::{EmbeddedRuntime, attach, exec, failed, prepare, remove, start};
-use crate::archive::Copy;
 use crate::record::Folder;
 use crate::shim::message::Verb;
 use crate::{ContainerConfig, Execution, RuntimeError, overlay, signal};
+use cluster_archive::Copy;
 
 impl EmbeddedRuntime {
     /// Prepares a container even if it was prepared before or has exited. Its files and log are

@@ -15,9 +15,9 @@ use nix::sys::socket::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::archive::Copy;
 use crate::record::{Folder, Started};
 use crate::{Exec, ProbeOutcome};
+use cluster_archive::Copy;
 
 /// The maximum size of a request. An exec request includes its arguments and environment. The
 /// kernel's packet limit is somewhat higher.

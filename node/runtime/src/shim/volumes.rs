@@ -22,9 +22,9 @@ use rustix::mount::mount_bind;
 use super::launch::LaunchError;
 use super::root;
 use super::values::Contents;
-use crate::archive;
 use crate::record::{Folder, Record, private_dir};
 use crate::spec;
+use cluster_archive as archive;
 
 /// Mounts each volume in the staging directory under its index.
 pub(super) fn stage(folder: &Folder, record: &Record, root: BorrowedFd<'_>, contents: &Contents<'_>) -> Result<(), LaunchError> {

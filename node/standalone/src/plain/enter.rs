@@ -1,7 +1,7 @@
 //! Operations on an existing container: attaching, resizing its terminal, waiting for it and
 //! copying files.
 
-use cluster_runtime::archive::Copy;
+use cluster_archive::Copy;
 use cluster_runtime::{Control, Execution, Runtime as _, TerminalSize};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;

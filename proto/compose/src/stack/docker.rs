@@ -1,13 +1,12 @@
 //! Handles Docker socket mounts and `x-docker-access`, which sets a service's access to that
 //! socket. The setting becomes a container label that the hosts read.
 
-use cluster_types::{Mount, MountKind};
+use cluster_types::{DOCKER_ACCESS_LABEL, Mount, MountKind};
 
 use super::Maker;
 use crate::model::{self, Service};
 
 const KEY: &str = "x-docker-access";
-const LABEL: &str = "cluster.docker-access";
 const SOCKET: &str = "/var/run/docker.sock";
 
 impl Maker<'_> {
@@ -23,7 +22,7 @@ impl Maker<'_> {
             );
         }
         let Some(given) = service.extensions.get(KEY) else {
-            if let Some(asked) = mount.or(api).filter(|_| !service.labels.contains_key(LABEL)) {
+            if let Some(asked) = mount.or(api).filter(|_| !service.labels.contains_key(DOCKER_ACCESS_LABEL)) {
                 self.note(&asked, format!("the Docker socket is read-only: a service that makes changes through it needs {KEY}: full"));
             }
             return None;
@@ -34,7 +33,7 @@ impl Maker<'_> {
         } else if mount.or(api).is_none() {
             self.note(&path, format!("{KEY} has no effect: the service does not mount {SOCKET}"));
         }
-        access.map(|access| (LABEL.to_owned(), access.to_owned()))
+        access.map(|access| (DOCKER_ACCESS_LABEL.to_owned(), access.to_owned()))
     }
 }
 

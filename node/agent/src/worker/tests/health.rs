@@ -1,7 +1,7 @@
 //! Tests of health and readiness checks in the worker: status reports, slow probes and agent
 //! restarts.
 
-use cluster_runtime::FakeProbe;
+use cluster_fake_runtime::FakeProbe;
 use cluster_types::{Check, HealthSpec, HealthState, HealthTest, TaskStatus};
 
 use super::*;

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, chmod, mknodat, utimensat};
 
-use crate::archive::attributes;
+use cluster_archive::attributes;
 
 /// Copies a directory's contents and its own metadata.
 pub(crate) fn contents(from: &Path, to: &Path) -> io::Result<()> {

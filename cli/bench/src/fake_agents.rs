@@ -1,0 +1,153 @@
+//! A fleet of fake agents in one process, for `cluster bench agents` and for load tests of
+//! managers. The agents have real sessions and task state machines, but no containers and no
+//! persistence.
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cluster_fake_runtime::FakeRuntime;
+use cluster_types::{NodeDescription, NodeId, Platform, Reservation};
+use futures::StreamExt as _;
+
+use cluster_agent::{Agent, AgentConfig, Dial, LedgerError, Presence};
+
+/// The number of agents that start concurrently. It is limited because handshakes are expensive for
+/// the managers.
+const STARTING: usize = 64;
+/// The minimum interval at which the fleet's progress is polled.
+const LOOK: Duration = Duration::from_millis(5);
+/// The sleep between polls is at least this multiple of the time that a poll takes, which limits
+/// the CPU usage of polling.
+const SHARE: u32 = 50;
+
+/// A fake node with its own identity and certificate.
+#[derive(Clone)]
+pub(crate) struct FleetNode {
+    /// The node's ID.
+    pub(crate) node: NodeId,
+    /// Creates the node's channels to the managers.
+    pub(crate) dial: Arc<dyn Dial>,
+}
+
+/// A group of fake agents in one process.
+pub(crate) struct FakeFleet {
+    agents: Vec<(Agent, Arc<FakeRuntime>)>,
+}
+
+/// The progress of a fleet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct FleetProgress {
+    /// The number of agents with an open session.
+    pub(crate) sessions: usize,
+    /// The number of running fake containers.
+    pub(crate) running: usize,
+    /// The number of tasks whose running status is committed to the managers' log.
+    pub(crate) acknowledged: u64,
+}
+
+/// The error returned when a fleet does not reach a target in time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("timed out after {waited:?} with {} sessions, {} running tasks and {} acknowledged tasks (target: {wanted})", .progress.sessions, .progress.running, .progress.acknowledged)]
+pub(crate) struct FleetTimeout {
+    /// The time spent waiting.
+    pub(crate) waited: Duration,
+    /// The target number of sessions or tasks.
+    pub(crate) wanted: u64,
+    /// The progress at the time of the timeout.
+    pub(crate) progress: FleetProgress,
+}
+
+impl FakeFleet {
+    /// Starts an agent for each node. The sessions open in the background.
+    ///
+    /// # Errors
+    /// Fails if [`Agent::start`] fails for any node.
+    pub(crate) async fn start(nodes: Vec<FleetNode>, managers: Vec<String>) -> Result<Self, LedgerError> {
+        let starting = nodes.into_iter().enumerate().map(|(number, node)| start_one(number, node, managers.clone()));
+        let started: Vec<_> = futures::stream::iter(starting).buffer_unordered(STARTING).collect().await;
+        Ok(Self { agents: started.into_iter().collect::<Result<_, _>>()? })
+    }
+
+    /// Returns the fleet's current progress.
+    #[must_use]
+    pub(crate) fn progress(&self) -> FleetProgress {
+        let mut progress = FleetProgress { acknowledged: self.acknowledged(), ..FleetProgress::default() };
+        for (agent, runtime) in &self.agents {
+            progress.sessions += usize::from(self.is_open(agent));
+            progress.running += runtime.running().len();
+        }
+        progress
+    }
+
+    fn is_open(&self, agent: &Agent) -> bool {
+        matches!(agent.status().presence, Presence::Open { .. })
+    }
+
+    fn acknowledged(&self) -> u64 {
+        self.agents.iter().map(|(agent, _)| agent.running_committed()).sum()
+    }
+
+    /// Waits until every agent has a session, and returns the elapsed time.
+    ///
+    /// # Errors
+    /// Fails if the timeout `patience` expires first.
+    pub(crate) async fn connected(&self, patience: Duration) -> Result<Duration, FleetTimeout> {
+        let all = || self.agents.iter().all(|(agent, _)| self.is_open(agent));
+        self.until(all, self.agents.len() as u64, patience).await
+    }
+
+    /// Waits until `tasks` tasks have been acknowledged as running since the fleet started, and
+    /// returns the time spent waiting.
+    ///
+    /// # Errors
+    /// Fails if the timeout `patience` expires first.
+    pub(crate) async fn acknowledged_tasks(&self, tasks: u64, patience: Duration) -> Result<Duration, FleetTimeout> {
+        self.until(|| self.acknowledged() >= tasks, tasks, patience).await
+    }
+
+    async fn until(&self, reached: impl Fn() -> bool, wanted: u64, patience: Duration) -> Result<Duration, FleetTimeout> {
+        let begun = Instant::now();
+        loop {
+            let looked = Instant::now();
+            if reached() {
+                return Ok(begun.elapsed());
+            }
+            if begun.elapsed() > patience {
+                return Err(FleetTimeout { waited: begun.elapsed(), wanted, progress: self.progress() });
+            }
+            tokio::time::sleep(LOOK.max(looked.elapsed() * SHARE)).await;
+        }
+    }
+
+    /// Shuts down all agents.
+    pub(crate) async fn shutdown(self) {
+        futures::future::join_all(self.agents.iter().map(|(agent, _)| agent.shutdown())).await;
+    }
+}
+
+async fn start_one(number: usize, node: FleetNode, managers: Vec<String>) -> Result<(Agent, Arc<FakeRuntime>), LedgerError> {
+    let runtime = Arc::new(FakeRuntime::new());
+    let describe = move || NodeDescription {
+        hostname: format!("fake-{number}"),
+        platform: Platform { os: "linux".to_owned(), arch: std::env::consts::ARCH.to_owned() },
+        // The capacity is large so that reservations never block scheduling.
+        capacity: Reservation { nano_cpus: 64_000_000_000, memory: 256 << 30 },
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        data_address: data_address(number),
+        generic: std::collections::BTreeMap::new(),
+        registry: None,
+        format: cluster_types::Format::NEWEST,
+    };
+    // Network views cost the managers as much as they do for real nodes. There is no data path, so
+    // the agent acknowledges them without decoding them.
+    let config = AgentConfig { describe: Arc::new(describe), ..AgentConfig::new(node.node, node.dial, managers) };
+    Ok((Agent::start(config, Arc::clone(&runtime) as Arc<dyn cluster_runtime::Runtime>).await?, runtime))
+}
+
+/// Returns an unused address from the range reserved for benchmarks. With data addresses, the fake
+/// nodes are overlay peers of each other like real nodes.
+fn data_address(number: usize) -> Option<Ipv4Addr> {
+    const RANGE: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 0);
+    Some(Ipv4Addr::from(u32::from(RANGE) + u32::try_from(number % (1 << 17)).ok()?))
+}

@@ -1,0 +1,142 @@
+//! Copies files into and out of a container with the semantics of `docker cp`. The same code runs
+//! inside the container and in the client.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use tar::EntryType;
+
+use crate::pack::{Manner, write};
+use crate::reader::{Dress, Reader};
+use crate::unpack::{Unpacker, unpack_into, without_rights};
+use crate::{at, pack};
+
+/// A copy operation, as performed on the container's side.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Copy {
+    /// Writes a file or directory to the output as a tar archive.
+    Out {
+        /// The source path in the container.
+        path: PathBuf,
+        /// The name of the top entry in the archive. `.` archives only a directory's contents; `./`
+        /// does the same and prefixes each name with `./`.
+        name: PathBuf,
+        /// Whether to follow a symlink at `path`.
+        follow: bool,
+    },
+    /// Extracts a tar archive from the input.
+    In {
+        /// The destination path in the container.
+        path: PathBuf,
+        /// The file or directory that the archive holds. If `None`, the whole archive is extracted
+        /// into an existing directory.
+        source: Option<Source>,
+    },
+    /// Extracts a tar archive into an existing directory, preserving owners and modes.
+    Whole {
+        /// The destination directory in the container.
+        path: PathBuf,
+    },
+    /// Writes a [`PathStat`] to the output as JSON.
+    Stat {
+        /// The path in the container.
+        path: PathBuf,
+    },
+}
+
+/// The metadata of a path.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stat {
+    /// The size in bytes.
+    pub size: u64,
+    /// The file type and permissions (`st_mode`).
+    pub mode: u32,
+    /// The modification time, as seconds since the epoch and nanoseconds.
+    pub modified: (i64, i64),
+    /// The fully resolved target, if the path is a symlink.
+    pub target: Option<PathBuf>,
+}
+
+impl Stat {
+    fn of(path: &Path) -> io::Result<Self> {
+        let what = fs::symlink_metadata(path)?;
+        let dangling = |_| fs::read_link(path).map(|target| path.with_file_name("").join(target));
+        let target = what.is_symlink().then(|| fs::canonicalize(path).or_else(dangling)).transpose()?;
+        Ok(Self { size: what.len(), mode: what.mode(), modified: (what.mtime(), what.mtime_nsec()), target })
+    }
+}
+
+/// Where a tar of [`pack`](crate::pack()) comes from.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Source {
+    /// The source's name. It is used when the destination is an existing directory.
+    pub name: PathBuf,
+    /// Whether to copy only the contents of a directory.
+    pub contents: bool,
+}
+
+impl Copy {
+    /// Runs the operation on the given streams. `descriptors` is this process's `/proc/self/fd`,
+    /// opened in advance because that path cannot be trusted inside a container.
+    ///
+    /// # Errors
+    /// Returns the read or write error, including the path.
+    pub fn run(&self, descriptors: &File, input: impl Read, output: impl Write) -> io::Result<()> {
+        match self {
+            Self::Out { path, name, follow } => write(pack::open(path, *follow)?, name, Manner::Copy, Some(descriptors), output),
+            Self::Whole { path } => unpack_into(input, path, None, u64::MAX),
+            Self::Stat { path } => Ok(serde_json::to_writer(output, &Stat::of(path)?)?),
+            Self::In { path, source: Some(source) } => unpack(input, path, source),
+            Self::In { path, source: None } => {
+                let mut tar = Reader::new(input);
+                let first = tar.first()?;
+                Unpacker::new(path, false, ours)?.all(first, tar)
+            }
+        }
+    }
+}
+
+/// Drops privileged metadata and the owner, so that copied files belong to the user who extracts
+/// them.
+fn ours(dress: &mut Dress) {
+    without_rights(dress);
+    dress.owner = None;
+}
+
+/// Puts a tar of [`pack`](crate::pack()) at `path`, by docker's rules: into a folder that is there under its own name, else in its place.
+///
+/// # Errors
+/// What cannot be written, or is refused, with its path.
+pub fn unpack(tar: impl Read, path: &Path, Source { name, contents }: &Source) -> io::Result<()> {
+    let mut tar = Reader::new(tar);
+    let mut first = tar.first()?;
+    let is_there = path.is_dir();
+    let place = if is_there && !contents { path.join(name.file_name().unwrap_or_default()) } else { path.to_owned() };
+    if first.kind == EntryType::Directory {
+        let is_new = !place.is_dir();
+        if is_new {
+            fs::create_dir(&place).map_err(|error| at(&place, error))?;
+        }
+        return Unpacker::new(&place, is_new, ours)?.all(first, tar).map_err(|error| at(&place, error));
+    }
+    let refused = match first.kind {
+        // The link would give access to an existing file on this side.
+        EntryType::Link => Some(io::Error::new(io::ErrorKind::InvalidData, "expected a file, but the archive contains a hard link")),
+        _ if !is_there && path.as_os_str().as_encoded_bytes().ends_with(b"/") => Some(rustix::io::Errno::NOENT.into()),
+        _ => None,
+    };
+    if let Some(error) = refused {
+        return Err(at(&place, error));
+    }
+    first.path = place.file_name().unwrap_or_default().into();
+    let above = place.parent().filter(|above| !above.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    // Any further entries are ignored.
+    Unpacker::new(above, false, ours)?.add(&first, &mut tar).map_err(|error| at(&place, error))?;
+    tar.finish()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,56 @@
+//! Creates and extracts tar archives, preserving owners, modes, times, links, holes and extended
+//! attributes. Used to transfer volumes, to populate new volumes, and to copy files into and out of
+//! containers. Sockets and devices are skipped because they are meaningless on another host.
+//!
+//! Neither the archive nor the directory is trusted. All paths are resolved relative to an open
+//! directory and the kernel rejects any that escape it, even if the tree is modified concurrently.
+//! The caller decides what may be overwritten and checks whether it is in use.
+
+pub mod attributes;
+mod copy;
+#[cfg(target_os = "linux")]
+mod linux;
+mod listing;
+mod pack;
+#[cfg(any(test, not(target_os = "linux")))]
+mod portable;
+mod reader;
+mod unpack;
+
+use std::io;
+use std::path::Path;
+
+#[cfg(target_os = "linux")]
+use linux as system;
+#[cfg(not(target_os = "linux"))]
+use portable as system;
+
+pub use copy::{Copy, Source, Stat, unpack};
+pub use listing::Listing;
+pub use pack::pack_volume;
+pub use pack::{pack, pack_folder, parts};
+pub use unpack::fill;
+pub use unpack::{is_archive, unpack_into, unpack_volume};
+
+/// The prefix of PAX records that hold extended attributes, as used by GNU tar and others.
+const ATTRIBUTE: &str = "SCHILY.xattr.";
+
+/// Returns a fingerprint that distinguishes a directory from one with the same path on another host
+/// or in another container.
+///
+/// # Errors
+/// Fails if the directory does not exist.
+pub fn mark(folder: &Path) -> io::Result<String> {
+    use std::os::unix::fs::MetadataExt as _;
+    let what = std::fs::metadata(folder)?;
+    Ok(format!("{}.{}.{}.{}", what.dev(), what.ino(), what.ctime(), what.ctime_nsec()))
+}
+
+/// Prefixes an error with the path that caused it.
+fn at(path: &Path, error: impl Into<io::Error>) -> io::Error {
+    let error = error.into();
+    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests;

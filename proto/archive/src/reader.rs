@@ -1,0 +1,254 @@
+//! A streaming reader for GNU and POSIX tar archives, including extended attributes and sparse
+//! files. All sizes in the archive are untrusted, and memory use is bounded. [`mod@super::unpack`]
+//! decides where entries are written.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::ffi::OsStringExt as _;
+use std::os::unix::fs::FileExt as _;
+use std::path::PathBuf;
+
+use rustix::fs::Timespec;
+use tar::{EntryType, GnuExtSparseHeader, GnuSparseHeader, Header};
+
+use crate::ATTRIBUTE;
+use crate::attributes::{Attributes, is_kept};
+
+/// The tar block size.
+const BLOCK: usize = 512;
+/// The maximum size of a long name or a PAX header.
+const WORDS: u64 = 1 << 20;
+/// The maximum number of extents in a sparse file.
+const PARTS: usize = 1 << 20;
+/// The size of one read of file content.
+const CHUNK: usize = 256 << 10;
+
+/// Reads a tar archive one entry at a time.
+pub(crate) struct Reader<R> {
+    tar: R,
+    /// The unread bytes of the current entry, including padding.
+    rest: u64,
+    chunk: Vec<u8>,
+}
+
+/// An entry of a tar archive.
+pub(crate) struct Entry {
+    pub(crate) kind: EntryType,
+    pub(crate) path: PathBuf,
+    /// The link target.
+    pub(crate) link: PathBuf,
+    pub(crate) dress: Dress,
+    /// The offset and length of each data extent.
+    parts: Vec<(u64, u64)>,
+    /// The size of the file, including holes.
+    pub(crate) size: u64,
+}
+
+/// The metadata of a file. Without an owner or a time, the file keeps the ones that it gets on
+/// extraction.
+#[derive(Clone)]
+pub(crate) struct Dress {
+    pub(crate) owner: Option<(u32, u32)>,
+    pub(crate) mode: u32,
+    pub(crate) time: Option<Timespec>,
+    pub(crate) attributes: Attributes,
+}
+
+/// Values from extension headers, which precede an entry whose header cannot hold them.
+#[derive(Default)]
+struct Before {
+    path: Option<Vec<u8>>,
+    link: Option<Vec<u8>>,
+    /// PAX records as key-value pairs.
+    facts: Vec<(Vec<u8>, Vec<u8>)>,
+}
+
+fn broken(what: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("invalid tar archive: {what}"))
+}
+
+impl<R: Read> Reader<R> {
+    pub(crate) fn new(tar: R) -> Self {
+        Self { tar, rest: 0, chunk: vec![0; CHUNK] }
+    }
+
+    /// Returns the first entry. An empty archive is an error.
+    pub(crate) fn first(&mut self) -> io::Result<Entry> {
+        self.next()?.ok_or_else(|| io::Error::new(io::ErrorKind::UnexpectedEof, "the archive is empty"))
+    }
+
+    /// Reads one header and returns whether it is valid.
+    pub(crate) fn is_begun(&mut self) -> bool {
+        self.header().is_ok_and(|header| header.is_some())
+    }
+
+    /// Returns the next entry, or `None` at the end. Unread content of the previous entry is
+    /// skipped.
+    pub(crate) fn next(&mut self) -> io::Result<Option<Entry>> {
+        let mut before = Before::default();
+        loop {
+            self.skip()?;
+            let Some(header) = self.header()? else { return Ok(None) };
+            let size = header.entry_size().map_err(|_| broken("invalid entry size"))?;
+            match header.entry_type() {
+                EntryType::GNULongName => before.path = Some(self.words(size)?),
+                EntryType::GNULongLink => before.link = Some(self.words(size)?),
+                EntryType::XHeader => before.facts = facts(&self.words(size)?)?,
+                EntryType::XGlobalHeader => drop(self.words(size)?),
+                kind => return self.entry(kind, &header, size, before).map(Some),
+            }
+        }
+    }
+
+    /// Drains the input after the last entry, so that the sender does not get a broken pipe.
+    pub(crate) fn finish(mut self) -> io::Result<()> {
+        io::copy(&mut self.tar, &mut io::sink()).map(drop)
+    }
+
+    /// Writes the content of the current entry to `file`, preserving holes.
+    pub(crate) fn content(&mut self, entry: &Entry, file: &File) -> io::Result<()> {
+        let mut end = 0;
+        for (mut begin, mut left) in entry.parts.iter().copied() {
+            while left > 0 {
+                let wanted = CHUNK.min(usize::try_from(left).unwrap_or(CHUNK));
+                self.tar.read_exact(&mut self.chunk[..wanted])?;
+                self.rest -= wanted as u64;
+                file.write_all_at(&self.chunk[..wanted], begin)?;
+                (begin, left) = (begin + wanted as u64, left - wanted as u64);
+                end = begin;
+            }
+        }
+        if end < entry.size { file.set_len(entry.size) } else { Ok(()) }
+    }
+
+    fn entry(&mut self, kind: EntryType, header: &Header, size: u64, before: Before) -> io::Result<Entry> {
+        let fact = |key: &str| before.facts.iter().rfind(|(known, _)| known == key.as_bytes()).map(|(_, value)| value.as_slice());
+        if before.facts.iter().any(|(key, _)| key.starts_with(b"GNU.sparse.")) {
+            return Err(broken("POSIX sparse files are not supported; create the archive with `tar --format=gnu`"));
+        }
+        let number = |key: &str| fact(key).and_then(|value| std::str::from_utf8(value).ok()?.parse::<u64>().ok());
+        let stored = number("size").unwrap_or(size);
+        let has_content = matches!(kind, EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse);
+        let stored = if has_content { stored } else { 0 };
+        let (parts, real) = if kind == EntryType::GNUSparse { self.parts(header, stored)? } else { (vec![(0, stored)], stored) };
+        self.rest = stored.checked_next_multiple_of(BLOCK as u64).ok_or_else(|| broken("entry size is too large"))?;
+        let owner = |key: &str, known: io::Result<u64>| {
+            let id = number(key).or(known.ok()).and_then(|id| u32::try_from(id).ok());
+            // `chown` interprets `u32::MAX` as "do not change".
+            id.filter(|id| *id != u32::MAX).ok_or_else(|| broken("invalid user or group ID"))
+        };
+        let attributes = before.facts.iter().filter_map(|(key, value)| {
+            let name = key.strip_prefix(ATTRIBUTE.as_bytes()).filter(|name| is_kept(name))?;
+            Some((OsString::from_vec(name.to_vec()), value.clone()))
+        });
+        let dress = Dress {
+            owner: Some((owner("uid", header.uid())?, owner("gid", header.gid())?)),
+            mode: header.mode().map_err(|_| broken("invalid file mode"))? & 0o7777,
+            time: fact("mtime").and_then(time).or(Some(Timespec { tv_sec: header.mtime().unwrap_or_default().cast_signed(), tv_nsec: 0 })),
+            attributes: attributes.collect(),
+        };
+        let name = |fact: Option<&[u8]>, long: &Option<Vec<u8>>, short: &[u8]| {
+            PathBuf::from(OsString::from_vec(fact.or(long.as_deref()).unwrap_or(short).to_vec()))
+        };
+        let path = name(fact("path"), &before.path, &header.path_bytes());
+        let link = name(fact("linkpath"), &before.link, &header.link_name_bytes().unwrap_or_default());
+        // Pre-POSIX archives mark a directory only by a trailing slash.
+        let is_folder = kind == EntryType::Regular && path.as_os_str().as_encoded_bytes().ends_with(b"/");
+        Ok(Entry { kind: if is_folder { EntryType::Directory } else { kind }, path, link, dress, parts, size: real })
+    }
+
+    /// Returns the extents of a sparse file and its total size.
+    fn parts(&mut self, header: &Header, stored: u64) -> io::Result<(Vec<(u64, u64)>, u64)> {
+        let gnu = header.as_gnu().ok_or_else(|| broken("a sparse file has no map"))?;
+        let (size, mut parts) = (gnu.real_size()?, Vec::new());
+        take_parts(&gnu.sparse, &mut parts)?;
+        let mut goes_on = gnu.is_extended();
+        while goes_on {
+            let mut more = GnuExtSparseHeader::new();
+            self.tar.read_exact(more.as_mut_bytes())?;
+            take_parts(more.sparse(), &mut parts)?;
+            goes_on = more.is_extended();
+        }
+        let mut end = 0;
+        for (begin, length) in &parts {
+            let next = begin.checked_add(*length).filter(|next| *begin >= end && *next <= size);
+            end = next.ok_or_else(|| broken("the extents of a sparse file overlap or exceed its size"))?;
+        }
+        let is_whole = parts.iter().map(|(_, length)| length).sum::<u64>() == stored;
+        if is_whole { Ok((parts, size)) } else { Err(broken("the size of a sparse file does not match its extents")) }
+    }
+
+    fn skip(&mut self) -> io::Result<()> {
+        let skipped = io::copy(&mut self.tar.by_ref().take(self.rest), &mut io::sink())?;
+        let is_whole = skipped == std::mem::take(&mut self.rest);
+        if is_whole { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+    }
+
+    /// Reads a header. Returns `None` at the end-of-archive marker, and an error if the input ends
+    /// without one.
+    fn header(&mut self) -> io::Result<Option<Header>> {
+        let mut header = Header::new_old();
+        let mut filled = 0;
+        while filled < BLOCK {
+            match self.tar.read(&mut header.as_mut_bytes()[filled..])? {
+                0 => return Err(broken("unexpected end of file")),
+                count => filled += count,
+            }
+        }
+        let bytes = header.as_bytes();
+        if bytes.iter().all(|byte| *byte == 0) {
+            return Ok(None);
+        }
+        // The checksum is computed with its own field filled with spaces.
+        let sum: u32 = bytes.iter().enumerate().map(|(at, byte)| if (148..156).contains(&at) { 32 } else { u32::from(*byte) }).sum();
+        if header.cksum().is_ok_and(|told| told == sum) { Ok(Some(header)) } else { Err(broken("header checksum mismatch")) }
+    }
+
+    /// Reads the body of an extension header, without a trailing NUL.
+    fn words(&mut self, size: u64) -> io::Result<Vec<u8>> {
+        if size > WORDS {
+            return Err(broken("a file name or extended header is too long"));
+        }
+        let mut words = Vec::new();
+        self.rest = size.next_multiple_of(BLOCK as u64);
+        self.rest -= self.tar.by_ref().take(size).read_to_end(&mut words)? as u64;
+        if words.last() == Some(&0) {
+            words.pop();
+        }
+        Ok(words)
+    }
+}
+
+fn take_parts(places: &[GnuSparseHeader], parts: &mut Vec<(u64, u64)>) -> io::Result<()> {
+    for place in places.iter().filter(|place| !place.is_empty()) {
+        parts.push((place.offset()?, place.length()?));
+    }
+    if parts.len() > PARTS { Err(broken("a sparse file has too many extents")) } else { Ok(()) }
+}
+
+/// Parses PAX records of the form `LENGTH KEY=VALUE\n`. Values may contain newlines.
+fn facts(mut words: &[u8]) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
+    let mut facts = Vec::new();
+    while !words.is_empty() {
+        let fact = || {
+            let blank = words.iter().position(|byte| *byte == b' ')?;
+            let length: usize = std::str::from_utf8(&words[..blank]).ok()?.parse().ok()?;
+            let (fact, rest) = (words.get(blank + 1..length.checked_sub(1)?)?, words.get(length..)?);
+            let equals = fact.iter().position(|byte| *byte == b'=')?;
+            Some(((fact[..equals].to_vec(), fact[equals + 1..].to_vec()), rest))
+        };
+        let (fact, rest) = fact().ok_or_else(|| broken("malformed PAX header"))?;
+        facts.push(fact);
+        words = rest;
+    }
+    Ok(facts)
+}
+
+/// Parses a PAX timestamp of the form `SECONDS.FRACTION`.
+fn time(text: &[u8]) -> Option<Timespec> {
+    let text = std::str::from_utf8(text).ok()?;
+    let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let digits: String = fraction.chars().chain("000000000".chars()).take(9).collect();
+    Some(Timespec { tv_sec: seconds.parse().ok()?, tv_nsec: if seconds.starts_with('-') { 0 } else { digits.parse().ok()? } })
+}

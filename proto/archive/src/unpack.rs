@@ -1,0 +1,239 @@
+//! Extracts tar archives. Nothing is written outside the destination, even if the archive is
+//! malicious or the directory is modified concurrently: the kernel rejects every path that escapes
+//! it, and created files are modified only through their descriptors.
+
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Component, Path, PathBuf};
+use std::rc::Rc;
+
+use rustix::fs::{
+    AtFlags, Gid, Mode, OFlags, Timestamps, Uid, chownat, fchmod, fchown, futimens, linkat, mkdirat, openat, symlinkat, unlinkat, utimensat,
+};
+use rustix::io::Errno;
+use tar::EntryType;
+
+use crate::reader::{Dress, Entry, Reader};
+use crate::{at, attributes, system};
+
+/// Extracts volume data or a build context into a directory that is not in use yet. Existing files
+/// are replaced.
+///
+/// # Errors
+/// Fails if the archive is invalid or an entry would escape the directory.
+pub fn unpack_volume(tar: impl Read, folder: &Path) -> io::Result<()> {
+    let mut tar = Reader::new(tar);
+    let first = tar.first()?;
+    Unpacker::new(folder, true, |_| ())?.all(first, tar)
+}
+
+/// Returns whether the input starts with a valid tar header.
+#[must_use]
+pub fn is_archive(what: impl Read) -> bool {
+    Reader::new(what).is_begun()
+}
+
+/// Extracts an archive into an existing directory, resolving symlinks with that directory as the
+/// root. `owner` overrides the owners in the archive.
+///
+/// # Errors
+/// Fails if the archive is invalid, an entry would escape the directory, or the files total more
+/// than `room` bytes.
+pub fn unpack_into(tar: impl Read, folder: &Path, owner: Option<(u32, u32)>, mut room: u64) -> io::Result<()> {
+    let mut tar = Reader::new(tar);
+    let mut unpacker = Unpacker { is_chroot: true, ..Unpacker::new(folder, false, |_| ())? };
+    let mut next = Some(tar.first()?);
+    while let Some(mut entry) = next {
+        // Holes count toward the limit: they use no disk space, but still take time to read.
+        room = room.checked_sub(entry.size).ok_or_else(|| refused("the files in the archive are larger than the size limit"))?;
+        entry.dress.owner = owner.or(entry.dress.owner);
+        unpacker.add(&entry, &mut tar).map_err(|error| at(&entry.path, error))?;
+        next = tar.next()?;
+    }
+    tar.finish()?;
+    unpacker.leave(|_| true)
+}
+
+/// Populates a new volume with files that a user uploaded.
+pub fn fill(tar: impl Read, folder: &Path) -> io::Result<()> {
+    let mut tar = Reader::new(tar);
+    let first = tar.first()?;
+    Unpacker::new(folder, true, without_rights)?.all(first, tar)
+}
+
+/// Removes the setuid and setgid bits and all but user attributes. Also drops a zero mtime, which
+/// reproducible archives use in place of a time.
+pub(crate) fn without_rights(dress: &mut Dress) {
+    dress.mode &= 0o1777;
+    dress.attributes.retain(|(name, _)| name.as_bytes().starts_with(b"user."));
+    dress.time = dress.time.filter(|time| time.tv_sec != 0);
+}
+
+pub(crate) struct Unpacker {
+    root: File,
+    /// Whether absolute symlinks start at `root`. Otherwise they are rejected.
+    is_chroot: bool,
+    /// Whether the archive's metadata is applied to the destination directory itself.
+    is_new: bool,
+    /// Removes the metadata that must not be applied.
+    limit: fn(&mut Dress),
+    /// The most recently opened directory, cached because its files are consecutive in an archive.
+    last: Option<(PathBuf, Rc<OwnedFd>)>,
+    /// The parent directories of the current entry. Their metadata is applied only after their last
+    /// entry, because adding files changes the mtime, the mode may deny writing, and new files
+    /// would inherit the default ACL.
+    folders: Vec<(PathBuf, Dress)>,
+}
+
+fn refused(why: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, why.to_owned())
+}
+
+impl Unpacker {
+    pub(crate) fn new(folder: &Path, is_new: bool, limit: fn(&mut Dress)) -> io::Result<Self> {
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+        let root = rustix::fs::open(folder, flags, Mode::empty()).map_err(|error| at(folder, error))?.into();
+        // No path can escape `/`, and absolute symlinks are legitimate there.
+        let is_chroot = folder == Path::new("/");
+        Ok(Self { root, is_chroot, is_new, limit, last: None, folders: Vec::new() })
+    }
+
+    /// Extracts the whole archive.
+    pub(crate) fn all(mut self, first: Entry, mut tar: Reader<impl Read>) -> io::Result<()> {
+        let mut next = Some(first);
+        while let Some(entry) = next {
+            self.add(&entry, &mut tar).map_err(|error| at(&entry.path, error))?;
+            next = tar.next()?;
+        }
+        tar.finish()?;
+        self.leave(|_| true)
+    }
+
+    pub(crate) fn add(&mut self, entry: &Entry, tar: &mut Reader<impl Read>) -> io::Result<()> {
+        let path = inside(&entry.path)?;
+        self.leave(|folder| !path.starts_with(folder))?;
+        let mut dress = entry.dress.clone();
+        (self.limit)(&mut dress);
+        if entry.kind == EntryType::Directory {
+            self.folder(&path)?;
+            if self.is_new || !path.as_os_str().is_empty() {
+                self.folders.push((path, dress));
+            }
+            return Ok(());
+        }
+        let name = path.file_name().ok_or_else(|| refused("the archive has a file in place of the destination directory"))?;
+        let folder = &*self.folder(path.parent().unwrap_or(Path::new("")))?;
+        let read_write = Mode::RUSR | Mode::WUSR;
+        match entry.kind {
+            // Device nodes would give access to the host.
+            EntryType::Char | EntryType::Block => Ok(()),
+            EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
+                let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+                let file = File::from(make(folder, name, || openat(folder, name, flags, read_write))?);
+                tar.content(entry, &file)?;
+                wear(&file, &dress)
+            }
+            EntryType::Symlink => {
+                make(folder, name, || symlinkat(&entry.link, folder, name))?;
+                if let Some((uid, gid)) = dress.owner {
+                    chownat(folder, name, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)), AtFlags::SYMLINK_NOFOLLOW)?;
+                }
+                times(&dress).map_or(Ok(()), |times| Ok(utimensat(folder, name, &times, AtFlags::SYMLINK_NOFOLLOW)?))
+            }
+            EntryType::Fifo => {
+                make(folder, name, || system::create_fifo(folder, name, read_write))?;
+                let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+                wear(openat(folder, name, flags, Mode::empty())?, &dress)
+            }
+            // A hard link to an earlier file in the archive.
+            EntryType::Link => {
+                let first = inside(&entry.link)?;
+                let there = self.folder(first.parent().unwrap_or(Path::new("")))?;
+                make(folder, name, || linkat(&*there, first.file_name().unwrap_or_default(), folder, name, AtFlags::empty()))
+            }
+            other => Err(refused(&format!("unknown entry type {:?}", char::from(other.as_byte())))),
+        }
+    }
+
+    /// Opens a directory, creating it with mode 0755 if it does not exist.
+    fn folder(&mut self, path: &Path) -> io::Result<Rc<OwnedFd>> {
+        if let Some((known, folder)) = &self.last
+            && known == path
+        {
+            return Ok(Rc::clone(folder));
+        }
+        let opened = match self.below(path) {
+            Err(Errno::NOENT) => {
+                let above = self.folder(path.parent().unwrap_or(Path::new("")))?;
+                mkdirat(&*above, path.file_name().unwrap_or_default(), Mode::from_raw_mode(0o755))?;
+                self.below(path)
+            }
+            opened => opened,
+        };
+        let folder = Rc::new(opened.map_err(|error| match error {
+            Errno::XDEV => refused("the path contains a symlink that points outside the destination directory"),
+            Errno::NOTDIR => refused("a path component is not a directory"),
+            _ => error.into(),
+        })?);
+        self.last = Some((path.to_owned(), Rc::clone(&folder)));
+        Ok(folder)
+    }
+
+    /// Opens an existing directory. Symlinks are followed, but cannot escape the root.
+    fn below(&self, path: &Path) -> rustix::io::Result<OwnedFd> {
+        system::open_below(&self.root, path, self.is_chroot)
+    }
+
+    /// Applies the metadata of pending directories, innermost first, while `is_over` returns true.
+    fn leave(&mut self, is_over: impl Fn(&Path) -> bool) -> io::Result<()> {
+        while let Some((path, dress)) = self.folders.pop_if(|(path, _)| is_over(path)) {
+            wear(&*self.folder(&path)?, &dress).map_err(|error| at(&path, error))?;
+        }
+        Ok(())
+    }
+}
+
+/// Runs an exclusive create. As in other tar tools, an existing file is replaced, but a directory
+/// is not.
+fn make<T>(folder: &OwnedFd, name: &OsStr, make: impl Fn() -> rustix::io::Result<T>) -> io::Result<T> {
+    match make() {
+        Err(Errno::EXIST) => match unlinkat(folder, name, AtFlags::empty()) {
+            Err(Errno::ISDIR) => Err(refused("a directory with that name already exists")),
+            Err(error) if error != Errno::NOENT => Err(error.into()),
+            _ => Ok(make()?),
+        },
+        made => Ok(made?),
+    }
+}
+
+/// Applies metadata to an open file. The owner is set first, because `chown` clears setuid bits and
+/// capabilities.
+fn wear(file: impl AsFd, dress: &Dress) -> io::Result<()> {
+    if let Some((uid, gid)) = dress.owner {
+        fchown(&file, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)))?;
+    }
+    fchmod(&file, Mode::from_raw_mode(dress.mode as _))?;
+    attributes::write(&file, &dress.attributes)?;
+    times(dress).map_or(Ok(()), |times| Ok(futimens(&file, &times)?))
+}
+
+fn times(dress: &Dress) -> Option<Timestamps> {
+    dress.time.map(|time| Timestamps { last_access: time, last_modification: time })
+}
+
+/// Converts an entry's path to a relative one. A leading `/` is stripped, as in other tar tools,
+/// and `..` is rejected.
+fn inside(path: &Path) -> io::Result<PathBuf> {
+    let mut inside = PathBuf::new();
+    for part in path.components() {
+        match part {
+            Component::Normal(name) => inside.push(name),
+            Component::CurDir | Component::RootDir | Component::Prefix(_) => {}
+            Component::ParentDir => return Err(refused("the path points outside the destination directory")),
+        }
+    }
+    Ok(inside)
+}
